@@ -17,6 +17,7 @@ func TestAccess_PreservedOnUpgrade(t *testing.T) {
 				"containers": []any{map[string]any{"args": args}},
 			}}}})
 	}
+
 	controller := func(args ...any) runtime.Object {
 		return workload("Deployment", ReleaseNamespace, "spillway-controller", args...)
 	}
@@ -53,6 +54,7 @@ func TestAccess_PreservedOnUpgrade(t *testing.T) {
 					t.Errorf("%s.yaml: %q, want %q", file, got, row.want)
 				}
 			}
+
 			for _, file := range []string{"servicemonitor", "podmonitor"} {
 				if https := strings.Contains(texts["spillway/templates/"+file+".yaml"],
 					"scheme: https"); https != (row.want == "Authorized") {

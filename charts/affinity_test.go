@@ -16,18 +16,22 @@ func renderPods(t *testing.T, values, toleration map[string]any) map[string]*cor
 		if !ok {
 			component = map[string]any{}
 		}
+
 		component["tolerations"] = []any{toleration}
 		if name == "logs" {
 			component["enabled"] = true
 			component["url"] = "http://logs.example/v1/logs"
 		}
+
 		delete(component, "kubelet") // the log collector needs it enabled
 		values[name] = component
 	}
+
 	all, err := Render(values, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all = append(all, Manifest{Kind: "Job", Name: "pre-delete", Text: renderInCluster(t, values)["spillway/templates/predelete.yaml"]})
 	pods := map[string]*corev1.PodSpec{}
 	for _, m := range all {
@@ -81,6 +85,7 @@ func TestAffinity_Autopilot(t *testing.T) {
 		if len(pods) != 3 {
 			t.Errorf("%d workloads, want 3", len(pods))
 		}
+
 		for name, pod := range pods {
 			if keys := nodeAffinityKeys(pod); !slices.Equal(keys, []string{corev1.LabelOSStable}) {
 				t.Errorf("%s has a node affinity with the keys %q", name, keys)

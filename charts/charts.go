@@ -42,6 +42,7 @@ func Load() (*chart.Chart, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the chart: %w", err)
 	}
+
 	c, err := loader.LoadFiles(all)
 	if err != nil {
 		return nil, fmt.Errorf("read the chart: %w", err)

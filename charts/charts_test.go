@@ -54,12 +54,14 @@ func documentedValues(t *testing.T) map[string]map[string]any {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out := map[string]map[string]any{}
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for i, block := range regexp.MustCompile("(?ms)^```yaml values\n(.*?)^```$").FindAllSubmatch(text, -1) {
 			values := map[string]any{}
 			if err := yaml.UnmarshalStrict(block[1], &values); err != nil {
@@ -68,6 +70,7 @@ func documentedValues(t *testing.T) map[string]map[string]any {
 			out[fmt.Sprintf("%s block %d", filepath.Base(page), i+1)] = values
 		}
 	}
+
 	if len(out) == 0 {
 		t.Fatal("found no values in the manual")
 	}
@@ -94,18 +97,21 @@ func TestRender_Defaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	kept := all[:0]
 	for _, m := range all {
 		if m.Kind != "CustomResourceDefinition" { // generated, and long
 			kept = append(kept, m)
 		}
 	}
+
 	got := Join(kept)
 	if *update {
 		if err := os.WriteFile(golden, got, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(golden)
 	if err != nil {
 		t.Fatal(err)
@@ -120,10 +126,12 @@ func TestRender_InstallOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	position := map[string]int{}
 	for i, m := range all {
 		position[m.Kind+"/"+m.Name] = i + 1
 	}
+
 	order := []string{"Namespace/spillway-node", "ServiceAccount/spillway-node", "CustomResourceDefinition/peerings.spillway.dev",
 		"ClusterRole/spillwayd", "ClusterRoleBinding/spillwayd", "Deployment/spillway-controller",
 		"MutatingWebhookConfiguration/spillway-webhook"}
@@ -140,6 +148,7 @@ func TestRender_LabelsAndResourcePolicy(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
+
 		for _, m := range all {
 			if !strings.Contains(m.Text, "app.kubernetes.io/part-of: spillway") ||
 				!strings.Contains(m.Text, "app.kubernetes.io/managed-by: Helm") {
@@ -158,6 +167,7 @@ func TestRender_DisabledComponents(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	allowedKinds := regexp.MustCompile(`^(Namespace|ServiceAccount|StorageClass|PriorityClass|CSIDriver|CustomResourceDefinition|ResourceQuota|(Cluster)?Role(Binding)?|` +
 		`(Mutating|Validating)WebhookConfiguration|ValidatingAdmissionPolicy(Binding)?)$`)
 	for _, m := range all {
@@ -209,6 +219,7 @@ func TestRender_Values(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := string(Join(all))
 	for _, want := range []string{
 		"image: \"mirror.example:5000/spillway-dev/spillwayd:", "- name: one", "--webhook-address=:10250", "{port: 10250, protocol: TCP}",
@@ -218,6 +229,7 @@ func TestRender_Values(t *testing.T) {
 			t.Errorf("%q is missing", want)
 		}
 	}
+
 	if strings.Contains(text, "runAsUser: 65532") || strings.Contains(text, "kind: Namespace") {
 		t.Error("runAsUser or the Namespace is still rendered")
 	}
@@ -233,6 +245,7 @@ func TestRender_ReusedValues(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, m := range all {
 		if m.Kind != "Deployment" {
 			continue

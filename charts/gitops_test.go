@@ -15,10 +15,12 @@ func TestArgoCDHealthCheck(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	script := regexp.MustCompile(`(?s)spillway.dev_Peering: \|\n(.*?return health)`).FindSubmatch(page)
 	if script == nil {
 		t.Fatal("the page has no health check")
 	}
+
 	for conditions, want := range map[string]string{
 		"":                        "Progressing",
 		"Ready=True/Ready":        "Healthy",
@@ -50,6 +52,7 @@ func TestRender_NoToolPrunesCRDs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	crds := 0
 	for _, m := range all {
 		if m.Kind != "CustomResourceDefinition" {
@@ -60,6 +63,7 @@ func TestRender_NoToolPrunesCRDs(t *testing.T) {
 			t.Errorf("CRD %s lacks the annotations against pruning", m.Name)
 		}
 	}
+
 	if crds == 0 {
 		t.Error("the chart has no CRD")
 	}

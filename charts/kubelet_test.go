@@ -16,6 +16,7 @@ func TestKubeletPort_PreservedOnUpgrade(t *testing.T) {
 				"spec": map[string]any{"containers": []any{map[string]any{"args": args}}},
 			}}})}
 	}
+
 	for name, row := range map[string]struct {
 		live   []runtime.Object
 		values string
@@ -49,6 +50,7 @@ func TestOnePort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := string(Join(all))
 	for part, want := range map[string]int{
 		"--one-port=10250": 1, "{name: webhook, containerPort: 10250}": 1, "{port: 10250, protocol: TCP}": 3,
@@ -58,6 +60,7 @@ func TestOnePort(t *testing.T) {
 			t.Errorf("%q occurs %d times, want %d", part, got, want)
 		}
 	}
+
 	_, err = Render(map[string]any{"controller": map[string]any{"onePort": 10250, "hostNetwork": true}}, RenderOptions{})
 	if err == nil || !strings.Contains(err.Error(), "controller.onePort 10250 conflicts with the kubelet") {
 		t.Errorf("on the host network: error %v, want a port conflict", err)

@@ -20,6 +20,7 @@ func TestGOMEMLIMIT(t *testing.T) {
 		}},
 		{Name: "GOMEMLIMIT", Value: "$(MEMORY_LIMIT_MIB)000000"},
 	}
+
 	for name, row := range map[string]struct {
 		extraEnv []any
 		want     []corev1.EnvVar
@@ -39,15 +40,18 @@ func TestGOMEMLIMIT(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			manifests = slices.DeleteFunc(manifests, func(m Manifest) bool { return m.Kind != "Deployment" && m.Kind != "DaemonSet" })
 			if len(manifests) != 3 {
 				t.Fatalf("got %d workloads, want the controller, the agent and the log collector", len(manifests))
 			}
+
 			for _, m := range manifests {
 				var workload appsv1.Deployment // a DaemonSet has its pod template at the same path
 				if err := yaml.Unmarshal([]byte(m.Text), &workload); err != nil {
 					t.Fatal(err)
 				}
+
 				got := slices.DeleteFunc(workload.Spec.Template.Spec.Containers[0].Env, func(e corev1.EnvVar) bool {
 					return e.ValueFrom != nil && e.ValueFrom.FieldRef != nil
 				})

@@ -24,10 +24,12 @@ func TestMonitoring_Objects(t *testing.T) {
 	if err := yaml.Unmarshal([]byte(allMonitoringValues), &values); err != nil {
 		t.Fatal(err)
 	}
+
 	all, err := Render(values, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	found := map[string]map[string]any{}
 	for _, m := range all {
 		var o map[string]any
@@ -36,16 +38,19 @@ func TestMonitoring_Objects(t *testing.T) {
 		}
 		found[m.Kind+"/"+m.Name] = o
 	}
+
 	for _, name := range []string{"ServiceMonitor/spillway-controller", "PodMonitor/spillway-node",
 		"ScrapeConfig/spillway-kubelet", "PrometheusRule/spillway", "ConfigMap/spillway-dashboard"} {
 		if found[name] == nil {
 			t.Errorf("no %s", name)
 		}
 	}
+
 	rule, err := json.Marshal(found["PrometheusRule/spillway"]["spec"])
 	if err != nil || !strings.Contains(string(rule), "{{ $labels.peer }}") {
 		t.Errorf("alerts %s (error %v), want unexpanded Prometheus templates", rule, err)
 	}
+
 	data, _ := found["ConfigMap/spillway-dashboard"]["data"].(map[string]any)
 	text, _ := data["spillway.json"].(string)
 	if !json.Valid([]byte(text)) || !strings.Contains(text, "{{peer}}") {
@@ -76,6 +81,7 @@ func TestMonitoring_TokensComeFromSecrets(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var monitor Manifest
 			texts := map[string]string{}
 			for _, m := range all {
@@ -84,10 +90,12 @@ func TestMonitoring_TokensComeFromSecrets(t *testing.T) {
 					monitor = m
 				}
 			}
+
 			secret := regexp.MustCompile(`credentials: \{name: (\S+), key: token\}`).FindStringSubmatch(monitor.Text)
 			if secret == nil || strings.Contains(monitor.Text, "File:") {
 				t.Fatalf("want a Secret and no file:\n%s", monitor.Text)
 			}
+
 			name := secret[1]
 			namespace := monitor.Namespace
 			for key, want := range map[string]string{

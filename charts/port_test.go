@@ -16,6 +16,7 @@ func TestPort_PreservedOnUpgrade(t *testing.T) {
 				"containers": []any{map[string]any{"args": []any{"node", fmt.Sprintf("--port=%d", port), "--gossip-port=7947"}}},
 			}}}})
 	}
+
 	for name, row := range map[string]struct {
 		live  []runtime.Object
 		value int

@@ -19,19 +19,23 @@ func preDeleteHooks(t *testing.T, values map[string]any) []Manifest {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all, err := chartutil.ToRenderValues(c, values, chartutil.ReleaseOptions{Name: ReleaseName, Namespace: ReleaseNamespace}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	texts, err := engine.Render(c, all)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	delete(texts, "spillway/templates/NOTES.txt")
 	hooks, _, err := releaseutil.SortManifests(texts, nil, releaseutil.InstallOrder)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out []Manifest
 	for _, h := range hooks {
 		if len(h.Events) != 1 || h.Events[0] != release.HookPreDelete {
@@ -54,17 +58,20 @@ func TestPreDelete_MatchesController(t *testing.T) {
 			"nodeSelector": map[string]any{"pool": "system"}, "tolerations": []any{map[string]any{"key": "system", "operator": "Exists"}},
 		},
 	}
+
 	shared := func(s *corev1.PodSpec) []any {
 		c := s.Containers[0]
 		return []any{c.Image, c.ImagePullPolicy, c.SecurityContext, s.SecurityContext, s.ImagePullSecrets, s.ServiceAccountName,
 			s.NodeSelector, s.Tolerations, s.Affinity.NodeAffinity, s.PriorityClassName}
 	}
+
 	for name, values := range sets {
 		t.Run(name, func(t *testing.T) {
 			all, err := Render(values, RenderOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			hooks := preDeleteHooks(t, values)
 			_, controller := podTemplate(t, all, "Deployment")
 			_, hook := podTemplate(t, hooks, "Job")
@@ -77,6 +84,7 @@ func TestPreDelete_MatchesController(t *testing.T) {
 			if diff := cmp.Diff(shared(controller), shared(hook)); diff != "" {
 				t.Errorf("-controller +hook:\n%s", diff)
 			}
+
 			for _, v := range podSecurityViolations(t, hooks, "Job", api.LevelRestricted) {
 				t.Errorf("the hook violates the restricted level: %s", v)
 			}

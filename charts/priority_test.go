@@ -47,11 +47,13 @@ func renderInCluster(t *testing.T, values map[string]any, live ...runtime.Object
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all, err := chartutil.ToRenderValues(c, values,
 		chartutil.ReleaseOptions{Name: ReleaseName, Namespace: ReleaseNamespace}, chartutil.DefaultCapabilities)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	live = append(live, newObject("v1", "Namespace", "", "kube-system", nil))
 	texts, err := engine.RenderWithClientProvider(c, all, lookupClient{fake.NewSimpleDynamicClient(runtime.NewScheme(), live...)})
 	if err != nil {
@@ -105,6 +107,7 @@ func preemptionPolicies(t *testing.T, text string) map[string]string {
 		if strings.TrimSpace(part) == "" {
 			continue
 		}
+
 		var class schedulingv1.PriorityClass
 		if err := yaml.UnmarshalStrict([]byte(part), &class); err != nil {
 			t.Fatal(err)
@@ -113,6 +116,7 @@ func preemptionPolicies(t *testing.T, text string) map[string]string {
 			out[class.Name] = string(*class.PreemptionPolicy)
 		}
 	}
+
 	return out
 }
 
@@ -132,6 +136,7 @@ func TestPriorityClasses_Tenant(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var class schedulingv1.PriorityClass
 			for _, m := range all {
 				if m.Kind == "PriorityClass" && m.Name == "spillway-tenant" {
@@ -140,6 +145,7 @@ func TestPriorityClasses_Tenant(t *testing.T) {
 					}
 				}
 			}
+
 			if class.Value != row.want {
 				t.Errorf("value %d, want %d", class.Value, row.want)
 			}
@@ -154,25 +160,30 @@ func TestPriorityClasses_ClusterAutoscaler(t *testing.T) {
 		defaultCutoff   = -10
 		defaultPriority = 0
 	)
+
 	all, err := Render(nil, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	getsNodes := map[string]bool{}
 	for _, m := range all {
 		if m.Kind != "PriorityClass" || !strings.HasPrefix(m.Name, "spillway-tenant") {
 			continue
 		}
+
 		var class schedulingv1.PriorityClass
 		if err := yaml.UnmarshalStrict([]byte(m.Text), &class); err != nil {
 			t.Fatal(err)
 		}
+
 		getsNodes[class.Name] = class.Value >= defaultCutoff
 		if class.Value > defaultPriority || (class.Value == defaultPriority && class.Name != "spillway-tenant-trusted") || class.GlobalDefault {
 			t.Errorf("%s does not yield to the provider's own pods: value %d, globalDefault %t", class.Name, class.Value,
 				class.GlobalDefault)
 		}
 	}
+
 	want := map[string]bool{"spillway-tenant": false, "spillway-tenant-scale-up": true, "spillway-tenant-trusted": true}
 	if diff := cmp.Diff(want, getsNodes); diff != "" {
 		t.Errorf("the autoscaler adds and keeps nodes for (-want +got):\n%s", diff)

@@ -15,6 +15,7 @@ func TestAgents_GetTheProxyOfTheController(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	agents := manifests[slices.IndexFunc(manifests, func(m Manifest) bool { return m.Kind == "DaemonSet" })].Text
 	for text, want := range map[string]bool{
 		`TUNNEL_HTTPS_PROXY, value: "http://proxy:3128"`: true, `TUNNEL_no_proxy, value: ".svc,10.0.0.0/8"`: true, "name: HTTPS_PROXY": false, "TZ": false,

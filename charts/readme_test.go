@@ -21,6 +21,7 @@ func TestReadme_UpToDate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := string(have)
 	for name, table := range map[string]string{"values": valuesTable(t), "examples": examplesTable(t)} {
 		begin := "<!-- " + name + " -->\n"
@@ -32,12 +33,14 @@ func TestReadme_UpToDate(t *testing.T) {
 		}
 		want = before + begin + table + end + after
 	}
+
 	if *update {
 		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
+
 	if diff := cmp.Diff(strings.Split(want, "\n"), strings.Split(string(have), "\n")); diff != "" {
 		t.Errorf("the README is stale (-want +got); regenerate with -update:\n%s", diff)
 	}
@@ -49,10 +52,12 @@ func valuesTable(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var root yaml.Node
 	if err := yaml.Unmarshal(text, &root); err != nil {
 		t.Fatal(err)
 	}
+
 	rows, undocumented := tableRows("", root.Content[0])
 	for _, name := range undocumented {
 		t.Errorf("value %s has no comment", name)
@@ -70,6 +75,7 @@ func tableRows(prefix string, mapping *yaml.Node) (rows string, undocumented []s
 		if j := strings.LastIndex(comment, "\n\n"); j >= 0 { // skip the file's header comment
 			comment = comment[j:]
 		}
+
 		switch nested := value.Kind == yaml.MappingNode && len(value.Content) > 0; {
 		case comment == "" && nested:
 			more, missing := tableRows(name+".", value)
@@ -81,6 +87,7 @@ func tableRows(prefix string, mapping *yaml.Node) (rows string, undocumented []s
 			rows += fmt.Sprintf("| `%s` | %s | %s |\n", name, formatDefault(value), commentText(comment))
 		}
 	}
+
 	return rows, undocumented
 }
 
@@ -110,6 +117,7 @@ func examplesTable(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	slices.Sort(files)
 	out := "| file | description |\n|---|---|\n"
 	for _, file := range files {
@@ -117,6 +125,7 @@ func examplesTable(t *testing.T) string {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var comment []string
 		for line := range strings.Lines(string(text)) {
 			if !strings.HasPrefix(line, "#") {
@@ -124,10 +133,12 @@ func examplesTable(t *testing.T) string {
 			}
 			comment = append(comment, line)
 		}
+
 		if len(comment) == 0 {
 			t.Errorf("%s does not begin with a comment that describes it", file)
 		}
 		out += fmt.Sprintf("| [%s](%s) | %s |\n", path.Base(file), file, commentText(strings.Join(comment, "")))
 	}
+
 	return out
 }

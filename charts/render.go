@@ -72,28 +72,34 @@ func render(c *chart.Chart, values map[string]any, o RenderOptions) ([]Manifest,
 	if err != nil {
 		return nil, err
 	}
+
 	required := c.Metadata.KubeVersion
 	actual := capabilities.KubeVersion.Version
 	if !chartutil.IsCompatibleRange(required, actual) {
 		return nil, fmt.Errorf("render the chart: Spillway needs Kubernetes %s, the cluster has %s", required, actual)
 	}
+
 	release := chartutil.ReleaseOptions{
 		Name: cmp.Or(o.Name, ReleaseName), Namespace: cmp.Or(o.Namespace, ReleaseNamespace),
 		Revision: 1, IsInstall: !o.Upgrade, IsUpgrade: o.Upgrade,
 	}
+
 	renderValues, err := chartutil.ToRenderValues(c, values, release, capabilities)
 	if err != nil {
 		return nil, fmt.Errorf("check the values: %w", err)
 	}
+
 	texts, err := o.renderTemplates(c, renderValues)
 	if err != nil {
 		return nil, fmt.Errorf("render the chart: %w", err)
 	}
+
 	for path := range texts {
 		if strings.HasSuffix(path, "NOTES.txt") {
 			delete(texts, path)
 		}
 	}
+
 	_, sorted, err := releaseutil.SortManifests(texts, capabilities.APIVersions, releaseutil.InstallOrder)
 	if err != nil {
 		return nil, fmt.Errorf("read the rendered chart: %w", err)
@@ -139,6 +145,7 @@ func (m *Manifest) parseMetadata() error {
 	if err := yaml.Unmarshal([]byte(m.Text), &head); err != nil {
 		return fmt.Errorf("read %s: %w", m.Path, err)
 	}
+
 	m.APIVersion = head.APIVersion
 	m.Kind = head.Kind
 	m.Name = head.Metadata.Name

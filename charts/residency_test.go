@@ -19,6 +19,7 @@ func TestResidency_PoliciesUseThePatternOfParse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := admissionv1.Variable{Name: "valid", Expression: fmt.Sprintf(
 		"size(variables.selector) <= %d && !variables.selector.matches('[-a-z0-9.]{254}/') && variables.selector.matches('%s')",
 		residency.MaxSelectorBytes, residency.Pattern)}
@@ -27,6 +28,7 @@ func TestResidency_PoliciesUseThePatternOfParse(t *testing.T) {
 		if m.Kind != "ValidatingAdmissionPolicy" || !strings.HasPrefix(m.Name, "spillway-residency") {
 			continue
 		}
+
 		policies++
 		var policy admissionv1.ValidatingAdmissionPolicy
 		if err := yaml.UnmarshalStrict([]byte(m.Text), &policy); err != nil {
@@ -36,6 +38,7 @@ func TestResidency_PoliciesUseThePatternOfParse(t *testing.T) {
 			t.Errorf("policy %s needs the variable %s with the expression\n%s", m.Name, want.Name, want.Expression)
 		}
 	}
+
 	if policies != 2 {
 		t.Errorf("the chart has %d data residency policies, want 2", policies)
 	}
@@ -47,6 +50,7 @@ func TestResidency_PolicyCoversTheNodesOfPools(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var policy admissionv1.ValidatingAdmissionPolicy
 	for _, m := range all {
 		if m.Kind == "ValidatingAdmissionPolicy" && m.Name == "spillway-residency-pods" {
@@ -55,6 +59,7 @@ func TestResidency_PolicyCoversTheNodesOfPools(t *testing.T) {
 			}
 		}
 	}
+
 	targets := compileCondition(t, policy.Spec.MatchConditions[0].Expression)
 	for _, row := range []struct {
 		borrow, node string
@@ -87,10 +92,12 @@ func compileCondition(t *testing.T, expression string) cel.Program {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ast, issues := env.Compile(expression)
 	if issues.Err() != nil {
 		t.Fatal(issues.Err())
 	}
+
 	program, err := env.Program(ast)
 	if err != nil {
 		t.Fatal(err)

@@ -90,10 +90,12 @@ func TestSchema_MatchesValues(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var root valuesSchema
 	if err := json.Unmarshal(text, &root); err != nil {
 		t.Fatal(err)
 	}
+
 	global := root.Properties["global"]
 	global.AdditionalProperties = false // other charts add their own keys to global
 	root.Properties["global"] = global
@@ -111,6 +113,7 @@ func (s valuesSchema) compare(path string, values map[string]any) (mismatches []
 	if s.AdditionalProperties != false {
 		mismatches = append(mismatches, "the schema allows additional properties at /"+path)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		child, known := s.Properties[name]
 		if !known {
@@ -121,6 +124,7 @@ func (s valuesSchema) compare(path string, values map[string]any) (mismatches []
 			mismatches = append(mismatches, child.compare(path+name+".", fields)...)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
 		if _, known := values[name]; !known {
 			mismatches = append(mismatches, "the schema has "+path+name+", values.yaml does not")

@@ -24,6 +24,7 @@ func (r relabeling) apply(t *testing.T, labels map[string]string) bool {
 	for _, name := range r.SourceLabels {
 		values = append(values, labels[name])
 	}
+
 	pattern := regexp.MustCompile("^(?s:" + cmp.Or(r.Regex, "(.*)") + ")$")
 	value := strings.Join(values, ";")
 	match := pattern.FindStringSubmatchIndex(value)
@@ -39,6 +40,7 @@ func (r relabeling) apply(t *testing.T, labels map[string]string) bool {
 	default:
 		t.Fatalf("unsupported action %s", r.Action)
 	}
+
 	return true
 }
 
@@ -51,11 +53,13 @@ func TestScrapeConfig(t *testing.T) {
 			Authorization struct{ Credentials struct{ Name, Key string } }
 		}
 	}
+
 	all, err := Render(parseValues(t,
 		"metrics: {scrapeConfig: {enabled: true, relabelings: [{targetLabel: cluster, replacement: home}]}}"), RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	rendered := map[string]bool{}
 	for _, m := range all {
 		rendered[m.Kind+" "+m.Namespace+"/"+m.Name] = true
@@ -65,9 +69,11 @@ func TestScrapeConfig(t *testing.T) {
 			}
 		}
 	}
+
 	if secret := object.Spec.Authorization.Credentials.Name; !rendered["Secret "+ReleaseNamespace+"/"+secret] {
 		t.Errorf("Secret %q is not rendered", secret)
 	}
+
 	const peer = "__meta_kubernetes_node_label_spillway_dev_peer"
 	node := func(name, address string, extra map[string]string) map[string]string {
 		labels := map[string]string{"__address__": address, "instance": name, "__metrics_path__": "/metrics",
@@ -75,12 +81,14 @@ func TestScrapeConfig(t *testing.T) {
 		maps.Copy(labels, extra)
 		return labels
 	}
+
 	target := func(name, address string) map[string]string {
 		return map[string]string{
 			"__address__": address, "__metrics_path__": "/nodes/" + name + "/metrics/cadvisor",
 			"instance": name, "node": name, "job": "kubelet", "metrics_path": "/metrics/cadvisor", "cluster": "home",
 		}
 	}
+
 	for name, row := range map[string]struct{ discovered, want map[string]string }{
 		"a virtual node": {
 			node("spillway-cloud", "10.244.1.7:10350",
@@ -116,6 +124,7 @@ func TestScrapeConfig(t *testing.T) {
 					break
 				}
 			}
+
 			maps.DeleteFunc(got, func(label, _ string) bool { return strings.HasPrefix(label, "__meta_") })
 			if diff := gocmp.Diff(row.want, got); diff != "" {
 				t.Errorf("the target (-want +got):\n%s", diff)

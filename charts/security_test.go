@@ -36,6 +36,7 @@ func podTemplate(t *testing.T, all []Manifest, kind string) (meta *metav1.Object
 		}
 		return &w.Spec.Template.ObjectMeta, &w.Spec.Template.Spec
 	}
+
 	return nil, nil
 }
 
@@ -46,16 +47,19 @@ func podSecurityViolations(t *testing.T, all []Manifest, kind string, level api.
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	meta, spec := podTemplate(t, all, kind)
 	if spec == nil {
 		return nil
 	}
+
 	var out []string
 	for _, r := range evaluator.EvaluatePod(api.LevelVersion{Level: level, Version: api.LatestVersion()}, meta, spec) {
 		if !r.Allowed {
 			out = append(out, r.ForbiddenReason+": "+r.ForbiddenDetail)
 		}
 	}
+
 	slices.Sort(out)
 	return out
 }
@@ -79,6 +83,7 @@ func TestPods_AgentPrivileges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{
 		`host namespaces: hostNetwork=true`,
 		`hostPort: container "spillwayd" uses hostPort 9640`,
@@ -87,9 +92,11 @@ func TestPods_AgentPrivileges(t *testing.T) {
 		`runAsUser=0: pod must not set runAsUser=0`,
 		`unrestricted capabilities: container "spillwayd" must not include "NET_ADMIN" in securityContext.capabilities.add`,
 	}
+
 	if diff := cmp.Diff(want, podSecurityViolations(t, all, "DaemonSet", api.LevelRestricted)); diff != "" {
 		t.Errorf("agent privileges beyond the restricted level (-want +got):\n%s", diff)
 	}
+
 	_, spec := podTemplate(t, all, "DaemonSet")
 	mounted := map[string]string{}
 	for _, m := range spec.Containers[0].VolumeMounts {
@@ -99,6 +106,7 @@ func TestPods_AgentPrivileges(t *testing.T) {
 			}
 		}
 	}
+
 	paths := map[string]string{"/var/lib/spillway": "/var/lib/spillway", "/proc/sys/net": "/host/proc/sys/net",
 		"/dev/net/tun": "/dev/net/tun"}
 	if diff := cmp.Diff(paths, mounted); diff != "" {
@@ -113,6 +121,7 @@ func TestPods_CleanupMounts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, spec := podTemplate(t, all, "DaemonSet")
 	c := spec.Containers[0]
 	args := []string{"node", "clean", "--stay", "--state-file=/host/state/state/node.json", "--http-port=9640"}
@@ -129,20 +138,24 @@ func TestRBAC_NoWildcardsOrEscalation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, m := range all {
 		if m.Kind != "Role" && m.Kind != "ClusterRole" {
 			continue
 		}
+
 		var role rbacv1.ClusterRole
 		if err := yaml.Unmarshal([]byte(m.Text), &role); err != nil {
 			t.Fatal(err)
 		}
+
 		for i, rule := range role.Rules {
 			for _, values := range [][]string{rule.Verbs, rule.Resources, rule.APIGroups, rule.NonResourceURLs} {
 				if slices.Contains(values, "*") {
 					t.Errorf("%s %s: rule %d has a wildcard", m.Kind, m.Name, i)
 				}
 			}
+
 			for _, verb := range []string{"escalate", "impersonate"} {
 				if slices.Contains(rule.Verbs, verb) {
 					t.Errorf("%s %s: rule %d allows %s", m.Kind, m.Name, i, verb)
@@ -158,24 +171,29 @@ func TestRBAC_Subjects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	accounts := map[string]bool{}
 	for _, m := range all {
 		if m.Kind != "RoleBinding" && m.Kind != "ClusterRoleBinding" {
 			continue
 		}
+
 		var binding rbacv1.ClusterRoleBinding
 		if err := yaml.Unmarshal([]byte(m.Text), &binding); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, s := range binding.Subjects {
 			accounts[s.Kind+" "+s.Namespace+"/"+s.Name] = true
 		}
 	}
+
 	want := []string{
 		"ServiceAccount spillway-node/spillway-gateway", "ServiceAccount spillway-node/spillway-node",
 		"ServiceAccount spillway-node/spillway-report",
 		"ServiceAccount spillway-system/spillwayd",
 	}
+
 	if diff := cmp.Diff(want, slices.Sorted(maps.Keys(accounts))); diff != "" {
 		t.Errorf("subjects (-want +got):\n%s", diff)
 	}

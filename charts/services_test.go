@@ -30,15 +30,18 @@ func TestServices_Enabled(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			text := string(Join(all))
 			if got := strings.Contains(text, rbac); got != row.rbac {
 				t.Errorf("permission to write DNSEndpoints: %t, want %t", got, row.rbac)
 			}
+
 			for _, part := range health {
 				if got := strings.Contains(text, part); got != row.health {
 					t.Errorf("%q: %t, want %t", part, got, row.health)
 				}
 			}
+
 			if got := strings.Contains(text, "type: LoadBalancer"); got != row.health {
 				t.Errorf("a load balancer: %t, want %t", got, row.health)
 			}
@@ -53,27 +56,32 @@ func TestServices_CoreDNSKeepsItsRBAC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := map[string]string{
 		"helm.sh/resource-policy":           "keep",
 		"argocd.argoproj.io/sync-options":   "Prune=false,Delete=false",
 		"kustomize.toolkit.fluxcd.io/prune": "disabled",
 	}
+
 	var kinds []string
 	for _, m := range all {
 		if m.Name != "spillway-services-dns" && m.Name != "serviceimports.multicluster.x-k8s.io" {
 			continue
 		}
+
 		kinds = append(kinds, m.Kind)
 		var object metav1.PartialObjectMetadata
 		if err := yaml.Unmarshal([]byte(m.Text), &object); err != nil {
 			t.Fatal(err)
 		}
+
 		for key, value := range want {
 			if got := object.Annotations[key]; got != value {
 				t.Errorf("%s has %s=%q, want %q", m.Kind, key, got, value)
 			}
 		}
 	}
+
 	if len(kinds) != 3 {
 		t.Errorf("rendered %q, want the CRD, the ClusterRole and its binding", kinds)
 	}

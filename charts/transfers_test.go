@@ -24,6 +24,7 @@ func TestTransfers_Enabled(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for _, part := range []string{
 				"name: spillwayd-transfers", "--mover-image=ghcr.io/spillway-dev/spillwayd:", "--mover-image-pull-secret=one",
 				"--host-network", "{port: 7451, protocol: TCP}",

@@ -89,6 +89,7 @@ func computeConditions(before []metav1.Condition, o observation) []metav1.Condit
 			ready = v
 		}
 	}
+
 	apply(v1alpha1.ConditionTenantReady, o.spec.Share != nil, tenantReadyCondition)
 	apply(v1alpha1.ConditionAuthenticated, o.spec.Borrow != nil, authenticatedCondition)
 	apply(v1alpha1.ConditionTunnelUp, network.HasTunnel(&o.spec), tunnelUpCondition)
@@ -100,6 +101,7 @@ func computeConditions(before []metav1.Condition, o observation) []metav1.Condit
 	apply(v1alpha1.ConditionCredentialRotated, o.credential.RotationReason != "", func(o observation) conditionState {
 		return conditionState{metav1.ConditionFalse, o.credential.RotationReason, o.credential.RotationMessage}
 	})
+
 	unknown, _ := o.unknownPools()
 	apply(v1alpha1.ConditionPoolsOffered, len(unknown) > 0, poolsOfferedCondition)
 	return out
@@ -123,6 +125,7 @@ func tenantReadyCondition(o observation) conditionState {
 	case o.spec.ClusterID == "":
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonNotJoined, "no cluster has redeemed an invitation yet"}
 	}
+
 	return conditionState{metav1.ConditionTrue, v1alpha1.ReasonTenantReady,
 		"the ServiceAccount, RBAC and namespaces are ready" + tenant.RetainedSuffix(o.retainedNamespaces) +
 			tenant.OverLimitSuffix(o.excessNamespaces, o.spec.Share.MaxNamespaces)}
@@ -133,6 +136,7 @@ func authenticatedCondition(o observation) conditionState {
 	failed := func(reason, format string, args ...any) conditionState {
 		return conditionState{metav1.ConditionFalse, reason, fmt.Sprintf(format, args...)}
 	}
+
 	err := o.linkErr
 	if err == nil {
 		err = o.link.Err
@@ -151,6 +155,7 @@ func authenticatedCondition(o observation) conditionState {
 		return failed(v1alpha1.ReasonWrongCluster, "%s is cluster %s, peered with %s; expected cluster %s, peered with %s",
 			server, o.link.Remote.Status.ClusterID, o.link.Remote.Spec.ClusterID, o.spec.ClusterID, o.localClusterID)
 	}
+
 	return conditionState{metav1.ConditionTrue, v1alpha1.ReasonAuthenticated, "authenticated at " + server}
 }
 
@@ -166,6 +171,7 @@ func noAccessCondition(o observation, err error) conditionState {
 	if o.credential.Invitation != nil {
 		invitation = *o.credential.Invitation
 	}
+
 	switch {
 	case invitation.State == v1alpha1.InvitationOpen, o.credential.Outdated:
 		message := "redeeming the invitation at " + o.server()
@@ -180,6 +186,7 @@ func noAccessCondition(o observation, err error) conditionState {
 	case missing:
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonCredentialMissing, fmt.Sprintf("%v: %s", err, remedy)}
 	}
+
 	return conditionState{metav1.ConditionFalse, v1alpha1.ReasonCredentialRejected, fmt.Sprintf("%s rejects the credential of Secret "+
 		"%s/%s. Either access is revoked, or the credential is outdated, as after a restore from a backup or a change of the "+
 		"provider's signing key; spillway status at the provider says which: %s",
@@ -219,6 +226,7 @@ func nodeReadyCondition(o observation) conditionState {
 	case !o.node.Registered:
 		return conditionState{metav1.ConditionUnknown, v1alpha1.ReasonStarting, "the virtual node is being registered"}
 	}
+
 	return conditionState{metav1.ConditionTrue, v1alpha1.ReasonNodeReady, "the virtual node accepts pods"}
 }
 
@@ -233,9 +241,11 @@ func (o observation) unknownPools() (unknown, offered []string) {
 	if o.spec.Borrow == nil || !hasOffer(o.link.Remote) || isWrongCluster(o) {
 		return nil, nil
 	}
+
 	for _, pool := range sanitizePools(o.link.Remote.Status.Pools) {
 		offered = append(offered, pool.Name)
 	}
+
 	for _, pool := range o.spec.Borrow.Pools {
 		if !slices.Contains(offered, pool.Name) {
 			unknown = append(unknown, pool.Name)
@@ -256,6 +266,7 @@ func poolsOfferedCondition(o observation) conditionState {
 	default:
 		problem = "is too old for pools, so one node has its whole offer: remove spec.borrow.pools, or upgrade Spillway there and set " + share
 	}
+
 	return conditionState{metav1.ConditionFalse, v1alpha1.ReasonUnknownPool,
 		fmt.Sprintf("spec.borrow.pools names %s, but the provider %s", strings.Join(unknown, ", "), problem)}
 }

@@ -28,6 +28,7 @@ func networksOpenCondition(o observation) conditionState {
 	case o.announced == nil || o.spec.Tunnel.Remote == nil:
 		return failed(v1alpha1.ReasonNoTunnel, "the clusters have not exchanged their networks yet: see the condition TunnelUp")
 	}
+
 	remote := o.spec.Tunnel.Remote
 	overlap := ""
 	for _, cidr := range o.announced.Networks {
@@ -43,15 +44,18 @@ func networksOpenCondition(o observation) conditionState {
 				cidr, strings.Join(remote.NetworkAliases[i].Except, ", "))
 		}
 	}
+
 	for _, zone := range o.announced.DNSZones {
 		if !slices.Contains(remote.SeenDNSZones, zone) {
 			return failed(v1alpha1.ReasonNotAccepted, "the peer has not accepted DNS zone %s: it needs a chart later than 0.3, "+
 				"network.dns.enabled, and a cluster domain that does not contain the zone", zone)
 		}
 	}
+
 	if overlap != "" {
 		return failed(v1alpha1.ReasonNetworkOverlap, "%s", overlap)
 	}
+
 	return conditionState{metav1.ConditionTrue, v1alpha1.ReasonNetworksOpen,
 		"twins reach " + strings.Join(slices.Concat(o.announced.Networks, o.announced.DNSZones), ", ") + " through this cluster"}
 }

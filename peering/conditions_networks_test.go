@@ -29,6 +29,7 @@ func TestNetworksOpenCondition(t *testing.T) {
 			}
 		})
 	}
+
 	if got := networksOpenCondition(observation{}); got.reason != v1alpha1.ReasonNoTunnel {
 		t.Errorf("without a tunnel: %+v", got)
 	}

@@ -29,6 +29,7 @@ func consumerObservation(change ...func(*observation)) observation {
 			Status: v1alpha1.PeeringStatus{ClusterID: "id-cloud", Offer: peeringtest.List("1", "1Gi")},
 		}},
 	}
+
 	for _, c := range change {
 		c(&o)
 	}
@@ -48,6 +49,7 @@ func TestConditions(t *testing.T) {
 		o.hasNode = false
 		o.node = NodeState{}
 	}
+
 	for name, row := range map[string]struct {
 		obs         observation
 		want        map[string]string // type: status and reason
@@ -179,6 +181,7 @@ func TestConditions(t *testing.T) {
 					t.Errorf("%s has message %q, want %q", c.Type, c.Message, row.wantMessage)
 				}
 			}
+
 			if diff := cmp.Diff(row.want, got); diff != "" {
 				t.Errorf("conditions (-want +got):\n%s", diff)
 			}
@@ -192,10 +195,12 @@ func TestConditions_TransitionTimes(t *testing.T) {
 	for i := range before {
 		before[i].LastTransitionTime = past
 	}
+
 	kept := computeConditions(before, consumerObservation())
 	if diff := cmp.Diff(before, kept); diff != "" {
 		t.Errorf("nothing changed (-before +now):\n%s", diff)
 	}
+
 	lost := computeConditions(before, consumerObservation(func(o *observation) { o.link.Lost = true }))
 	if meta.FindStatusCondition(lost, v1alpha1.ConditionNodeReady).LastTransitionTime.Equal(&past) {
 		t.Error("NodeReady changed, but not its time")
@@ -239,6 +244,7 @@ func TestIsWarmingUp(t *testing.T) {
 		},
 		"only sharing": {observation{link: link.State{Started: start}}, time.Second, false},
 	}
+
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) {
 			if got := row.obs.isWarmingUp(start.Add(row.after)); got != row.want {

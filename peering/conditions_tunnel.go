@@ -54,9 +54,11 @@ func tunnelUpCondition(o observation) conditionState {
 	case result.AliasErr != nil:
 		return failed(v1alpha1.ReasonRangesRefused, "a CIDR of the peer has no usable alias: %v", result.AliasErr)
 	}
+
 	if r, ok := firstUnacknowledgedCIDR(result.LocalCIDRs.Pods, remote); ok {
 		return failed(v1alpha1.ReasonAliasPending, "the peer has not announced its alias for the local CIDR %s yet", r)
 	}
+
 	v := pathsCondition(o)
 	if e := overlappingEndpoint(remote, result.LocalCIDRs); e != "" && v.status != metav1.ConditionTrue {
 		v.message += "; " + e + " is skipped, because it is in a pod or Service CIDR of this cluster"
@@ -71,6 +73,7 @@ func overlappingEndpoint(remote *v1alpha1.ClusterNetwork, local network.LocalCID
 	for _, api := range local.API {
 		cidrs = append(cidrs, network.GuessServices([]netip.Addr{api.Addr()})...) // agents make the same guess
 	}
+
 	for _, g := range remote.Gateways {
 		for _, e := range slices.Concat(g.Endpoints, g.TLSEndpoints) {
 			addr, err := netip.ParseAddrPort(e)
@@ -79,6 +82,7 @@ func overlappingEndpoint(remote *v1alpha1.ClusterNetwork, local network.LocalCID
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -108,6 +112,7 @@ func pathsCondition(o observation) conditionState {
 			down = append(down, v)
 		}
 	}
+
 	slices.Sort(unreached)
 	unreached = slices.Compact(unreached)
 	switch {
@@ -123,10 +128,12 @@ func pathsCondition(o observation) conditionState {
 	case len(down) > 0:
 		return down[0]
 	}
+
 	var names []string
 	for _, n := range o.tunnel.Cluster.GatewayNodes() {
 		names = append(names, n.Name)
 	}
+
 	return conditionState{metav1.ConditionUnknown, v1alpha1.ReasonStarting,
 		"no gateway has reported a path yet: check that spillwayd node runs on " + strings.Join(names, ", ")}
 }
@@ -143,6 +150,7 @@ func withWarning(o observation, message string) string {
 	if warning := unusedGateways(o.tunnel.Cluster, o.spec.Tunnel); warning != "" {
 		return message + "; but " + warning
 	}
+
 	return message
 }
 
@@ -161,6 +169,7 @@ func unusedGateways(cluster network.ClusterNetworkInfo, tunnel *v1alpha1.Tunnel)
 	if usable >= wanted {
 		return ""
 	}
+
 	return fmt.Sprintf("only %d of the %d gateways that network.gateways asks for can carry traffic, because %s", usable, wanted, cause)
 }
 
@@ -184,10 +193,12 @@ func pathCondition(path v1alpha1.TunnelPath, cluster network.ClusterNetworkInfo)
 	case path.Up:
 		return conditionState{status: metav1.ConditionTrue}
 	}
+
 	atEndpoint := ""
 	if path.Endpoint != "" {
 		atEndpoint = " at " + path.Endpoint
 	}
+
 	switch reason := downReason(path); reason {
 	case v1alpha1.ReasonNoHandshake:
 		return failed(reason, "gateway %s has never had a response from the peer%s: check the endpoint, firewall and key",
@@ -219,6 +230,7 @@ func samePaths(a, b *v1alpha1.TunnelStatus) bool {
 	if b != nil {
 		listB = b.Paths
 	}
+
 	return slices.EqualFunc(listA, listB, func(x, y v1alpha1.TunnelPath) bool {
 		sameGateway := x.Slot == y.Slot && x.Node == y.Node
 		sameFailure := downReason(x) == downReason(y) && slices.Equal(x.Unreached, y.Unreached)

@@ -25,6 +25,7 @@ func tunnelObservation(change ...func(*observation)) observation {
 		Nodes: []*corev1.Node{peeringtest.Gateway(peeringtest.NetNode("a", []string{"192.168.1.10"}, "10.244.0.0/24")),
 			peeringtest.Gateway(peeringtest.NetNode("b", []string{"192.168.1.11"}))},
 	}
+
 	o := observation{
 		generation: 3, tunnel: netcontroller.Result{Cluster: cluster, LocalCIDRs: cluster.Ranges()},
 		spec: v1alpha1.PeeringSpec{ClusterID: "id-peer", Share: &v1alpha1.Share{},
@@ -32,6 +33,7 @@ func tunnelObservation(change ...func(*observation)) observation {
 		paths: []v1alpha1.TunnelPath{{Slot: 0, Node: "a", Up: true, RTT: &metav1.Duration{Duration: time.Millisecond},
 			Endpoint: "203.0.113.7:51820"}},
 	}
+
 	for _, c := range change {
 		c(&o)
 	}
@@ -46,6 +48,7 @@ func TestTunnelUp(t *testing.T) {
 			o.paths[0].RTT = rtt
 		}
 	}
+
 	secondPath := func(up bool) func(*observation) {
 		return func(o *observation) {
 			o.tunnel.Cluster.Gateways = 2
@@ -54,6 +57,7 @@ func TestTunnelUp(t *testing.T) {
 			o.paths = append(o.paths, v1alpha1.TunnelPath{Slot: 1, Node: "b", Up: up})
 		}
 	}
+
 	for name, row := range map[string]struct {
 		obs         observation
 		want        string // status and reason; empty: the condition is absent
@@ -125,6 +129,7 @@ func TestTunnelUp(t *testing.T) {
 			if got != row.want || !strings.Contains(message, row.wantMessage) {
 				t.Errorf("TunnelUp is %q (%s), want %q (%s)", got, message, row.want, row.wantMessage)
 			}
+
 			ready := meta.IsStatusConditionTrue(list, v1alpha1.ConditionReady)
 			if want := row.want == "" || strings.HasPrefix(row.want, "True"); ready != want {
 				t.Errorf("Ready is %t, want %t", ready, want)
@@ -143,6 +148,7 @@ func TestIsUnchanged_Paths(t *testing.T) {
 		p.Status.Tunnel = &v1alpha1.TunnelStatus{Paths: []v1alpha1.TunnelPath{changed}}
 		return p
 	}
+
 	before := with(func(*v1alpha1.TunnelPath) {})
 	for name, row := range map[string]struct {
 		updated *v1alpha1.Peering
@@ -177,12 +183,14 @@ func TestConditions_APIViaTunnel(t *testing.T) {
 		o.link = link.State{Err: errors.New("i/o timeout")}
 		o.paths[0].Up = false
 	})
+
 	got := meta.FindStatusCondition(computeConditions(nil, obs), v1alpha1.ConditionAuthenticated).Message
 	for _, want := range []string{"through the tunnel at 100.71.0.1:443", "i/o timeout", "the tunnel to it is down: probes from"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("Authenticated has message %q, want it to contain %q", got, want)
 		}
 	}
+
 	if strings.Contains(got, "https://cloud:6443") {
 		t.Errorf("Authenticated names an unused server: %q", got)
 	}

@@ -100,6 +100,7 @@ func New(cfg Config) (*Controller, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := &Controller{
 		cfg: cfg, client: peerings, status: newStatusWriter(peerings), links: map[string]*link.Link{}, lastNodes: map[string]Node{},
 		credentials: map[string]*credential.Manager{}, received: map[string]string{},
@@ -107,6 +108,7 @@ func New(cfg Config) (*Controller, error) {
 			workqueue.NewTypedItemExponentialFailureRateLimiter[string](50*time.Millisecond, 10*time.Second),
 			workqueue.TypedRateLimitingQueueConfig[string]{Name: "peerings", MetricsProvider: metrics.Queues{}}),
 	}
+
 	c.inventories = newInventoryWriter(cfg.Client)
 	c.caches = tenant.NewCaches(cfg.Client, c.enqueueProviders,
 		func(before, current *corev1.Node) { c.network.NodeChanged(before, current) },
@@ -117,12 +119,14 @@ func New(cfg Config) (*Controller, error) {
 		Peerings: func() []*v1alpha1.Peering { return c.peerings.List() },
 		Go:       func(run func(context.Context)) { c.wg.Go(func() { run(c.ctx) }) },
 	})
+
 	c.farEndpoints = tenant.NewHomeEndpoints(cfg.Client, cfg.Log)
 	c.tenants = &tenant.Tenants{Client: cfg.Client, Caches: c.caches, Made: map[string]*tenant.State{}, Bind: c.bindClusterID,
 		ForgetNetwork: c.forgetNetwork, Event: c.event,
 		Callers: func(p *v1alpha1.Peering) []string {
 			return network.ShortcutSourceCIDRs(p, c.peerings.List())
 		}}
+
 	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings", ListWatch: informer.ListWatch(peerings, peerings, nil), Trim: trimPeering,
 		Changed: func(before, current *v1alpha1.Peering) {
@@ -137,6 +141,7 @@ func New(cfg Config) (*Controller, error) {
 			}
 		},
 	})
+
 	if cfg.Services {
 		c.services, err = exchange.New(exchange.Config{REST: cfg.REST, Client: cfg.Client, ClusterID: cfg.ClusterID,
 			Expected: c.exchangePeers, Log: cfg.Log})
@@ -197,6 +202,7 @@ func (c *Controller) RunPeerings(ctx context.Context) {
 	c.ctx = ctx
 	defer collector.Add(c.collectMetrics)()
 	defer c.cfg.Policies.Notify(c.wakeOpenPods)()
+
 	// One worker is enough: a reconcile never waits for a peer, and sends a bounded number of requests.
 	loop.RunAll(ctx, c.peerings.Run, c.pollRoutes, loop.Workers[string]{
 		Queue: c.queue, Count: 1, Synced: c.peerings.HasSynced, Reconcile: c.reconcile,
@@ -204,6 +210,7 @@ func (c *Controller) RunPeerings(ctx context.Context) {
 			c.cfg.Log.Warn("failed to reconcile Peering", zap.String("peer", name), zap.Error(err), zap.Int("attempt", retries))
 		},
 	}.Run)
+
 	c.wg.Wait()
 	for name, l := range c.links {
 		c.credentials[name].Stop()
@@ -273,6 +280,7 @@ func (c *Controller) initialStatus(ctx context.Context, p *v1alpha1.Peering, tun
 		status.Tunnel.Local = nil
 		status.Tunnel.Paths = nil
 	}
+
 	obs.tunnel = tunnel
 	if status.Tunnel != nil {
 		obs.announced = status.Tunnel.Local
@@ -302,10 +310,12 @@ func (c *Controller) reconcileProvider(ctx context.Context, p *v1alpha1.Peering,
 		c.wg.Go(func() { c.pollOffers(c.ctx) })
 		c.wg.Go(func() { c.farEndpoints.Run(c.ctx) })
 	})
+
 	if !c.caches.Synced() {
 		obs.tenantErr = fmt.Errorf("waiting for the node and pod caches to sync")
 		return pollInterval
 	}
+
 	var waiting bool
 	waiting, obs.tenantErr = c.tenants.Ensure(ctx, p, status, time.Now())
 	state := c.tenants.Made[p.Name]
@@ -320,6 +330,7 @@ func (c *Controller) reconcileProvider(ctx context.Context, p *v1alpha1.Peering,
 	if p.Spec.ClusterID == "" {
 		return state.RequeueAfter()
 	}
+
 	obs.retainedNamespaces = state.Kept
 	obs.excessNamespaces = state.Over
 	obs.exchangeErr = state.ExchangeErr
@@ -340,6 +351,7 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 		c.queue.AddAfter(p.Name, 2*time.Second)
 		return
 	}
+
 	l.SetTunnelAddress(network.APIAddress(&p.Spec))
 	obs.link = l.State()
 	c.syncCredential(ctx, p, status, obs)
@@ -349,16 +361,19 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 	if obs.link.Remote != nil && isWrongCluster(*obs) {
 		return
 	}
+
 	if remote := obs.link.Remote; remote != nil && remote.Spec.Share != nil {
 		status.NamespaceNames = v1alpha1.NamespaceNamesSuffixed
 		if remote.Spec.Share.NamespaceNames == v1alpha1.NamespaceNamesSameIfFree {
 			status.NamespaceNames = v1alpha1.NamespaceNamesSameIfFree
 		}
 	}
+
 	if err := c.ensureNode(ctx, p, l, obs.link, obs.isTunnelDown()); err != nil {
 		obs.linkErr = err
 		c.queue.AddAfter(p.Name, 2*time.Second)
 	}
+
 	obs.node, obs.hasNode = c.cfg.Nodes.State(p.Name)
 	if obs.hasNode {
 		status.Nodes = statusNodes(c.lastNodes[p.Name].Pools)
@@ -374,6 +389,7 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 func (c *Controller) pollOffers(ctx context.Context) {
 	ticker := time.NewTicker(offerSyncInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -391,6 +407,7 @@ func (c *Controller) pollOffers(ctx context.Context) {
 func (c *Controller) pollRoutes(ctx context.Context) {
 	ticker := time.NewTicker(routePollInterval)
 	defer ticker.Stop()
+
 	var lastEndpoints []netip.Addr
 	lastBusy := ""
 	known := false
@@ -400,13 +417,16 @@ func (c *Controller) pollRoutes(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
+
 		if !c.cfg.Policies.Synced() {
 			continue
 		}
+
 		endpoints, synced := c.cfg.Nodes.Outside()
 		if !synced {
 			continue
 		}
+
 		busy := c.network.BusyPeers()
 		if !known || !slices.Equal(lastEndpoints, endpoints) || lastBusy != busy {
 			lastEndpoints = endpoints

@@ -79,6 +79,7 @@ func (c *Controller) markDuplicate(ctx context.Context, p, oldest *v1alpha1.Peer
 	if !sameTenant(p, oldest) {
 		conflict = "has the same virtual node, " + commonNode(p, oldest) + ","
 	}
+
 	status := p.Status.DeepCopy()
 	status.ObservedGeneration = p.Generation
 	status.ClusterID = c.cfg.ClusterID

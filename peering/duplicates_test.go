@@ -24,11 +24,13 @@ func TestSupersededBy(t *testing.T) {
 		}
 		return p
 	}
+
 	all := []*v1alpha1.Peering{
 		peering("zebra", "one", 0, true, false), peering("copy", "one", 1, true, false), peering("borrows", "one", 2, false, true),
 		peering("other", "two", 0, true, true), peering("a-restored", "three", 0, true, false),
 		peering("b-restored", "three", 0, true, false),
 	}
+
 	for i, want := range []string{"", "zebra", "", "", "", "a-restored"} {
 		first := ""
 		if p := supersededBy(all[i], all); p != nil {
@@ -38,14 +40,17 @@ func TestSupersededBy(t *testing.T) {
 			t.Errorf("%s is superseded by %q, want %q", all[i].Name, first, want)
 		}
 	}
+
 	if !hasLiveDuplicate(all[0], all) || hasLiveDuplicate(all[2], all) {
 		t.Error("want a live duplicate for the provider's Peering and none for the consumer's")
 	}
+
 	sameNodeName := peering("namesake", "four", 9, false, true)
 	sameNodeName.Spec.Borrow.NodeName = "spillway-borrows"
 	if first := supersededBy(sameNodeName, append(all, sameNodeName)); first != all[2] {
 		t.Errorf("a Peering with a conflicting node name is superseded by %v, want borrows", first)
 	}
+
 	all[1].DeletionTimestamp = &all[1].CreationTimestamp
 	if hasLiveDuplicate(all[0], all) {
 		t.Error("a Peering that is being deleted counts as a live duplicate")

@@ -36,6 +36,7 @@ func (c *Controller) reportAccess(ctx context.Context, p *v1alpha1.Peering, stat
 		node.Reachable = c.reachableWithoutNode(ctx, p)
 		c.queue.AddAfter(p.Name, inventoryRetryInterval) // without a virtual node, rule changes trigger no reconcile
 	}
+
 	setAccess(p, status, node)
 	c.reportOpenPods(p, status)
 	if err := c.inventories.write(ctx, p, node.Inventory); err != nil {
@@ -51,6 +52,7 @@ func (c *Controller) reachableWithoutNode(ctx context.Context, p *v1alpha1.Peeri
 	if !c.cfg.Policies.Synced() {
 		return nil
 	}
+
 	reachable := map[string]bool{}
 	for _, name := range p.Status.OpenNamespaces {
 		ns, known := c.cfg.Nodes.Namespace(name)
@@ -64,10 +66,12 @@ func (c *Controller) reachableWithoutNode(ctx context.Context, p *v1alpha1.Peeri
 				return nil
 			}
 		}
+
 		if keep {
 			reachable[name] = false
 		}
 	}
+
 	return reachable
 }
 
@@ -77,6 +81,7 @@ func (c *Controller) hasPodsInPeer(ctx context.Context, p *v1alpha1.Peering, nam
 	for _, n := range p.Status.Nodes {
 		nodes.Insert(n.Name)
 	}
+
 	for node := range nodes {
 		onNode := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String()}
 		err = informer.Each(ctx, c.cfg.Client.CoreV1().Pods(namespace).List, onNode, func(pod *corev1.Pod) bool {
@@ -87,6 +92,7 @@ func (c *Controller) hasPodsInPeer(ctx context.Context, p *v1alpha1.Peering, nam
 			break
 		}
 	}
+
 	return found, err
 }
 
@@ -104,6 +110,7 @@ func setAccess(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, node NodeSta
 	if node.Reachable != nil || len(p.Status.Nodes) == 0 {
 		status.OpenServices = v1alpha1.OpenServicesOf(p)
 	}
+
 	if node.Reachable != nil {
 		status.OpenNamespaces = nil
 		for namespace, always := range node.Reachable {
@@ -113,14 +120,17 @@ func setAccess(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, node NodeSta
 		}
 		slices.Sort(status.OpenNamespaces)
 	}
+
 	if node.Inventory == nil {
 		return
 	}
+
 	status.Violations = nil
 	for _, ns := range node.Inventory.Namespaces {
 		if len(ns.Violations) == 0 || len(status.Violations) == v1alpha1.MaxViolations {
 			continue
 		}
+
 		v := v1alpha1.Violation{Namespace: ns.Namespace, Message: ns.Violations[0].Message}
 		for _, violation := range ns.Violations {
 			if violation.Kind == residency.Pod {
@@ -147,6 +157,7 @@ func (w *inventoryWriter) write(ctx context.Context, p *v1alpha1.Peering, invent
 	if inventory == nil || inventory == before {
 		return nil
 	}
+
 	configMaps := w.client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace)
 	name := v1alpha1.InventoryPrefix + p.Name
 	if !known {
@@ -154,6 +165,7 @@ func (w *inventoryWriter) write(ctx context.Context, p *v1alpha1.Peering, invent
 		if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("get ConfigMap %s: %w", name, err)
 		}
+
 		var stored residency.Inventory
 		decoded := err == nil && metav1.IsControlledBy(have, p) && json.Unmarshal([]byte(have.Data[residency.InventoryKey]), &stored) == nil
 		sameNamespaces := len(stored.Namespaces) == len(inventory.Namespaces) &&
@@ -163,16 +175,19 @@ func (w *inventoryWriter) write(ctx context.Context, p *v1alpha1.Peering, invent
 			return nil
 		}
 	}
+
 	data, err := inventory.Encode()
 	if err != nil {
 		return err
 	}
+
 	owner := metav1ac.OwnerReference().WithAPIVersion(v1alpha1.GroupVersion.String()).WithKind("Peering").WithName(p.Name).WithUID(p.UID).WithController(true)
 	want := corev1ac.ConfigMap(name,
 		v1alpha1.SystemNamespace).WithOwnerReferences(owner).WithData(map[string]string{residency.InventoryKey: string(data)})
 	if _, err := configMaps.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
 		return fmt.Errorf("apply ConfigMap %s: %w", name, err)
 	}
+
 	w.written[p.Name] = inventory
 	return nil
 }

@@ -19,6 +19,7 @@ func TestSetAccess(t *testing.T) {
 		{Namespace: "shop", Violations: []residency.Violation{{Kind: residency.ConfigMap, Count: 1, Message: "why"},
 			{Kind: residency.Pod, Count: 2}}},
 	}}
+
 	for name, row := range map[string]struct {
 		spec         v1alpha1.OpenServices
 		before, want status
@@ -79,12 +80,14 @@ func TestInventoryWriter_WritesChangesOnly(t *testing.T) {
 		if err := step.writer.write(t.Context(), p, step.inventory); err != nil {
 			t.Fatal(err)
 		}
+
 		writes := 0
 		for _, a := range client.Actions() {
 			if a.GetVerb() != "get" {
 				writes++
 			}
 		}
+
 		if writes != step.writes {
 			t.Errorf("%s: %d writes, want %d", step.name, writes, step.writes)
 		}

@@ -25,12 +25,14 @@ func (c *Controller) bindClusterID(ctx context.Context, p *v1alpha1.Peering, clu
 	if err != nil {
 		return "", fmt.Errorf("list Peerings: %w", err)
 	}
+
 	hasID := func(other v1alpha1.Peering) bool {
 		return other.UID != p.UID && invitation.Collides(clusterID, other.Spec.ClusterID)
 	}
 	if invitation.Collides(clusterID, c.cfg.ClusterID) || slices.ContainsFunc(all.Items, hasID) || len(c.caches.NamespacesOf(clusterID)) > 0 {
 		return fmt.Sprintf("the provider already knows cluster %s under another name, and must invite it under that name", clusterID), nil
 	}
+
 	patch, err := json.Marshal(map[string]any{
 		"metadata": map[string]any{
 			"resourceVersion": p.ResourceVersion, "annotations": map[string]string{v1alpha1.AnnotationClusterIDUnverified: "true"},
@@ -43,6 +45,7 @@ func (c *Controller) bindClusterID(ctx context.Context, p *v1alpha1.Peering, clu
 	if _, err := c.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}); err != nil {
 		return "", fmt.Errorf("set spec.clusterID of Peering %s: %w", p.Name, err)
 	}
+
 	c.cfg.Log.Info("invited cluster joined", zap.String("peer", p.Name), zap.String("clusterID", clusterID))
 	return "", nil
 }
@@ -76,12 +79,14 @@ func (c *Controller) syncCredential(ctx context.Context, p *v1alpha1.Peering, st
 	if remote != nil && (obs.link.Err != nil || obs.link.Lost || isWrongCluster(*obs)) {
 		remote = nil
 	}
+
 	manager.Update(p, remote)
 	obs.credential = manager.State()
 	var reported v1alpha1.CredentialStatus
 	if status.Credential != nil {
 		reported = *status.Credential
 	}
+
 	if remote != nil && remote.Status.Tenant != nil {
 		reported.Name = ""
 		reported.IssueTime = nil
@@ -90,16 +95,19 @@ func (c *Controller) syncCredential(ctx context.Context, p *v1alpha1.Peering, st
 			reported.IssueTime = t.CredentialIssueTime
 		}
 	}
+
 	// The status is not written during the warm-up, so it alone would cause repeated Events.
 	if before := status.Credential; reported.Name != "" && (before == nil || before.Name != reported.Name) && c.received[p.Name] != reported.Name {
 		c.received[p.Name] = reported.Name
 		c.event(p, corev1.EventTypeNormal, "CredentialReceived", "this cluster uses the provider's credential "+reported.Name)
 	}
+
 	reported.Invitation = obs.credential.Invitation
 	status.Credential = nil
 	if reported != (v1alpha1.CredentialStatus{}) {
 		status.Credential = &reported
 	}
+
 	if n := obs.credential.Network; n != nil && obs.link.Remote == nil {
 		if err := c.adoptInvitedNetwork(ctx, p, status.Tunnel, n); err != nil {
 			c.cfg.Log.Warn("failed to use the network of the invitation", zap.String("peer", p.Name), zap.Error(err))
@@ -115,10 +123,12 @@ func (c *Controller) adoptInvitedNetwork(ctx context.Context, p *v1alpha1.Peerin
 	if p.Spec.API.Via != v1alpha1.APIViaTunnel || !network.HasTunnel(&p.Spec) {
 		return nil
 	}
+
 	var local *v1alpha1.ClusterNetwork
 	if tunnel != nil {
 		local = tunnel.Local
 	}
+
 	remote := network.FromInvitation(c.cfg.ClusterID, local, p.Spec.Tunnel.Remote, invited)
 	if remote == nil {
 		return nil
@@ -126,10 +136,12 @@ func (c *Controller) adoptInvitedNetwork(ctx context.Context, p *v1alpha1.Peerin
 	if err := network.Check(remote); err != nil {
 		return err
 	}
+
 	patch, err := peeringclient.NetworkPatch(p, remote, nil)
 	if err != nil {
 		return err
 	}
+
 	_, err = c.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork})
 	return err
 }

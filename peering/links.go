@@ -21,10 +21,12 @@ func (c *Controller) ensureLink(ctx context.Context, p *v1alpha1.Peering) (*link
 	if l != nil {
 		current = c.credentials[p.Name].State()
 	}
+
 	same := l != nil && !current.Outdated && l.Same(current.Secrets.Endpoint(p.Spec.API))
 	if same && !l.Refused() {
 		return l, nil
 	}
+
 	secrets, err := credential.Load(ctx, c.cfg.Client.CoreV1(), p)
 	if l != nil && (err != nil || secrets.IsEmpty() || (same && secrets.SameAccess(current.Secrets))) {
 		c.queue.AddAfter(p.Name, credentialRetryInterval)
@@ -33,6 +35,7 @@ func (c *Controller) ensureLink(ctx context.Context, p *v1alpha1.Peering) (*link
 	if err != nil {
 		return nil, err
 	}
+
 	c.closeLink(p.Name)
 	onChange := func() { c.queue.Add(p.Name) }
 	target := &v1alpha1.Peering{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
@@ -40,6 +43,7 @@ func (c *Controller) ensureLink(ctx context.Context, p *v1alpha1.Peering) (*link
 	if l, err = link.DialWithCredentials(c.ctx, target, secrets.Credentials(), c.cfg.Log, onChange); err != nil {
 		return nil, err
 	}
+
 	c.links[p.Name] = l
 	c.credentials[p.Name] = credential.Start(c.ctx, credential.Config{
 		Local: c.cfg.Client.CoreV1(), Remote: l.Client.CoreV1(), Link: l, ClusterID: c.cfg.ClusterID,

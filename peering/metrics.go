@@ -56,6 +56,7 @@ func (c *Controller) collectMetrics(s *metrics.Sink) {
 					strings.ToLower(string(status)))
 			}
 		}
+
 		if c := p.Status.Credential; c != nil && c.IssueTime != nil {
 			s.Set(credentialAge, max(time.Since(c.IssueTime.Time), 0).Seconds(), p.Name, "consumer")
 		}
@@ -65,12 +66,14 @@ func (c *Controller) collectMetrics(s *metrics.Sink) {
 		if t := p.Status.Tenant; t != nil && t.CredentialIssueTime != nil {
 			s.Set(credentialAge, max(time.Since(t.CredentialIssueTime.Time), 0).Seconds(), p.Name, "provider")
 		}
+
 		s.Set(peeringInactive, metrics.FromBool(p.Spec.ClusterID == "" || p.Spec.IsRevoked()), p.Name)
 		if p.Status.Tenant != nil {
 			s.Set(peeringNamespaces, float64(len(p.Status.Tenant.Namespaces)), p.Name)
 			s.Set(tenantSilent, metrics.FromBool(slices.ContainsFunc(p.Status.Tenant.Warnings,
 				func(w v1alpha1.TenantWarning) bool { return w.Reason == v1alpha1.ReasonConsumerSilent })), p.Name)
 		}
+
 		for name, amount := range totalOffer(&p.Status) {
 			s.Set(peeringOffer, amount, p.Name, string(name), unitOf(name))
 		}
@@ -83,6 +86,7 @@ func totalOffer(status *v1alpha1.PeeringStatus) map[corev1.ResourceName]float64 
 	if len(pools) == 0 {
 		pools = []v1alpha1.PoolStatus{{Offer: status.Offer}}
 	}
+
 	total := map[corev1.ResourceName]float64{}
 	for _, pool := range pools {
 		for name, q := range pool.Offer {

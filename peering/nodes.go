@@ -139,11 +139,13 @@ func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExist
 		Remote: l.Client, RemoteConfig: l.Access, Version: s.Version,
 		Namespaces: map[string]string{}, NamespaceUIDs: map[string]types.UID{}, Features: remote.NodeFeatures, Lost: s.Lost, Since: s.Last,
 	}
+
 	if share := s.Remote.Spec.Share; share != nil {
 		if limit, limited := sanitizeResources(share.Resources, len(share.Resources))[corev1.ResourceStorage]; limited {
 			n.StorageLimit = resource.NewQuantity(limit.Value(), resource.BinarySI).String()
 		}
 	}
+
 	if tenant := remote.Tenant; tenant != nil {
 		n.IngressClass = tenant.IngressClassName
 		for _, ns := range tenant.Namespaces {
@@ -155,6 +157,7 @@ func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExist
 		}
 		n.Nameservers, n.ClusterDomain = network.AnnouncedDNS(tenant.DNS)
 	}
+
 	if s.Lost {
 		n.Reason = "PeerUnreachable"
 		n.Message = lostMessage(l.Server(), s.Err)
@@ -171,11 +174,13 @@ func (n *Node) setTerms(terms *v1alpha1.PodTerms) {
 	n.TwinBudgets = terms.KeepsBudgets
 	n.TwinBudgetPools = terms.BudgetPools
 	n.TwinProtection = string(terms.DisruptionProtection)
+
 	for _, pool := range n.Pools {
 		if pool.Info != nil && pool.Info.Grows == nil {
 			pool.Info.Priority = terms.Priority
 		}
 	}
+
 	n.TwinReadiness = terms.HomeReadiness
 	n.TwinSecurity = string(terms.PodSecurity)
 	if terms.Enforced {
@@ -196,5 +201,6 @@ func podRestrictions(n Node) *v1alpha1.PodRestrictions {
 	if r == (v1alpha1.PodRestrictions{}) {
 		return nil
 	}
+
 	return &r
 }

@@ -39,6 +39,7 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 		existing = list.Items
 		last.Pools = existingPoolNodes(p, list.Items)
 	}
+
 	own := slices.IndexFunc(existing, func(n corev1.Node) bool { return n.Name == v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow) })
 	switch {
 	case offered:
@@ -64,6 +65,7 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	case !known:
 		return nil
 	}
+
 	last.Addresses = network.PeerAddressTable(&p.Spec, c.network.KnownCIDRs()...)
 	last.OwnAddresses = network.LocalAddressTable(&p.Spec)
 	last.OwnPods = network.OwnPods(p)
@@ -71,9 +73,11 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	last.TunnelDown = tunnelDown
 	last.Networks = network.OwnNetworks(p)
 	last.HomeZones = len(p.Spec.Borrow.DNSZones) > 0
+
 	for _, n := range last.Pools {
 		c.cfg.Policies.SetVirtualNode(p.Name, n.Name, n.Labels, n.LabelsKnown)
 	}
+
 	c.cfg.Nodes.Ensure(last)
 	last.Pools = c.removeEmptyPools(ctx, p.Name, last.Pools)
 	c.lastNodes[p.Name] = last
@@ -87,6 +91,7 @@ func (c *Controller) removeEmptyPools(ctx context.Context, peer string, nodes []
 		if !ok || !n.Removed || n.Name == nodes[0].Name {
 			return false
 		}
+
 		gone, err := remover.RemovePool(ctx, peer, n.Name)
 		if err != nil {
 			c.cfg.Log.Warn("failed to remove the node of a pool", zap.String("peer", peer), zap.Error(err))

@@ -38,6 +38,7 @@ func newIdleController(t *testing.T, objects ...runtime.Object) (*Controller, *f
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := New(Config{REST: config, Client: fake.NewClientset(objects...), Nodes: nodes, Policies: policies, Log: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
@@ -86,6 +87,7 @@ func TestEnsureNode_Restart(t *testing.T) {
 			Status:     corev1.NodeStatus{Capacity: peeringtest.List("7", "7Gi")},
 		}
 	}
+
 	const removed = "far.old pool=old cpu=0 largest= removed"
 	for name, row := range map[string]struct {
 		link link.State

@@ -63,6 +63,7 @@ func (o Occupancy) Nodes() (nodes []*corev1.Node, tenants map[string]map[string]
 		}
 		tenants[pod.Spec.NodeName][pod.Namespace] = true
 	}
+
 	return o.c.caches.Nodes.List(), tenants
 }
 

@@ -39,28 +39,34 @@ func TestOccupancy(t *testing.T) {
 		pod("shop-1", "new", "", corev1.PodPending),
 		pod("kube-system", "dns", "n3", corev1.PodRunning), pod("shop-2", "web", "n1", corev1.PodRunning),
 	)
+
 	share := func(name, consumer string) v1alpha1.Peering {
 		return v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name},
 			Spec: v1alpha1.PeeringSpec{ClusterID: consumer, Share: &v1alpha1.Share{}}}
 	}
 	borrows := share("loan", "id-3")
 	borrows.Spec.Share = nil
+
 	c := &Controller{}
 	c.caches = tenant.NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
 	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings",
 		ListWatch: staticListWatch(client, share("home", "id-1"), share("odd", "id-4"), borrows)})
+
 	o := c.Occupancy()
 	if o.Synced() {
 		t.Error("Synced is true before the caches have started")
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	go c.peerings.Run(ctx)
 	go c.caches.Run(ctx)
 	if err := wait.PollUntilContextTimeout(ctx, time.Millisecond, 20*time.Second, true,
 		func(context.Context) (bool, error) { return o.Synced(), nil }); err != nil {
 		t.Fatal(err)
 	}
+
 	got := map[string]map[string]bool{}
 	for _, identity := range []string{"spillway-tenant-home", "home", "spillway-tenant-", "shop-1",
 		"spillway-tenant-odd", "spillway-tenant-loan"} {
@@ -68,10 +74,12 @@ func TestOccupancy(t *testing.T) {
 			got[identity] = namespaces
 		}
 	}
+
 	want := map[string]map[string]bool{"spillway-tenant-home": {"shop-1": true, "spillway-tenant-home": true}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("tenants (-want +got):\n%s", diff)
 	}
+
 	nodes, tenants := o.Nodes()
 	if diff := cmp.Diff(map[string]map[string]bool{"n1": {"shop-1": true, "shop-2": true}}, tenants); diff != "" {
 		t.Errorf("where tenants' pods run (-want +got):\n%s", diff)

@@ -19,10 +19,12 @@ func poolNodes(p *v1alpha1.Peering, remote *v1alpha1.PeeringStatus) []nodepool.N
 		whole := &v1alpha1.PoolStatus{Offer: remote.Offer, NodeLabels: remote.NodeLabels}
 		return []nodepool.Node{withCapacity(poolNode(p, v1alpha1.BorrowedPool{}, whole), remote.Capacity, 0)}
 	}
+
 	borrowed := p.Spec.Borrow.Pools
 	if len(borrowed) == 0 {
 		borrowed = []v1alpha1.BorrowedPool{{Name: remote.Pools[0].Name}}
 	}
+
 	var nodes []nodepool.Node
 	for i, b := range borrowed {
 		if offered := findPool(remote.Pools, b.Name); offered != nil {
@@ -51,6 +53,7 @@ func poolNode(p *v1alpha1.Peering, b v1alpha1.BorrowedPool, offered *v1alpha1.Po
 			LabelDigests: offered.NodeLabelDigests,
 		},
 	}
+
 	maps.Copy(n.Labels, offered.NodeLabels)
 	for key, topologyKey := range map[string]string{v1alpha1.LabelZone: corev1.LabelTopologyZone,
 		v1alpha1.LabelRegion: corev1.LabelTopologyRegion} {
@@ -58,6 +61,7 @@ func poolNode(p *v1alpha1.Peering, b v1alpha1.BorrowedPool, offered *v1alpha1.Po
 			n.Labels[key] = value
 		}
 	}
+
 	maps.Copy(n.Labels, n.OwnLabels)
 	if b.Name != "" {
 		n.Name = v1alpha1.PoolNodeOf(p.Name, p.Spec.Borrow, b.Name)
@@ -87,6 +91,7 @@ func poolTaints(b v1alpha1.BorrowedPool, offered *v1alpha1.PoolStatus, several b
 	if several {
 		taints = append(taints, nodepool.ParseTaint(v1alpha1.TaintPool+"="+b.Name))
 	}
+
 	for i, s := range slices.Concat(b.Taints, offered.Taints) {
 		taint := nodepool.ParseTaint(s)
 		taken := taint.Key == v1alpha1.TaintPool || taint.Key == v1alpha1.TaintVirtualNode ||
@@ -95,6 +100,7 @@ func poolTaints(b v1alpha1.BorrowedPool, offered *v1alpha1.PoolStatus, several b
 			taints = append(taints, taint)
 		}
 	}
+
 	if offered.Capacity.ExhaustedUntil != nil { // for the pods whose node the scheduler chooses
 		taints = append(taints, corev1.Taint{Key: v1alpha1.TaintExhausted, Effect: corev1.TaintEffectPreferNoSchedule})
 	}
@@ -149,6 +155,7 @@ func existingPoolNodes(p *v1alpha1.Peering, existing []corev1.Node) (nodes []nod
 			nodes = append(nodes, n.AsRemoved())
 		}
 	}
+
 	return nodes
 }
 

@@ -44,14 +44,17 @@ func describeNodes(nodes []nodepool.Node) (out []string) {
 		if n.Info != nil {
 			s += fmt.Sprint(" order=", n.Info.Order)
 		}
+
 		for _, taint := range n.Taints {
 			s += " taint=" + taint.Value
 		}
+
 		if n.Removed {
 			s += " removed"
 		}
 		out = append(out, s)
 	}
+
 	return out
 }
 
@@ -130,6 +133,7 @@ func TestConditions_PoolsOffered(t *testing.T) {
 				o.spec.Borrow = row.borrow.Spec.Borrow
 				o.link.Remote.Status = *row.remote
 			}))
+
 			got := meta.FindStatusCondition(conditions, v1alpha1.ConditionPoolsOffered)
 			if (got == nil) != (row.want == "") || (got != nil && (got.Status != metav1.ConditionFalse || !strings.Contains(got.Message, row.want))) {
 				t.Errorf("%s: condition %+v, want %q", name, got, row.want)

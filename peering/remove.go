@@ -29,6 +29,7 @@ func (c *Controller) finalize(ctx context.Context, p *v1alpha1.Peering, borrows,
 		if err != nil || !gone {
 			return after, err
 		}
+
 		status.Nodes = nil
 		status.OpenNamespaces = nil
 		status.OpenServices = ""
@@ -39,9 +40,11 @@ func (c *Controller) finalize(ctx context.Context, p *v1alpha1.Peering, borrows,
 		status.Credential = nil
 		return 0, c.dropFinalizer(ctx, p, v1alpha1.FinalizerConsumer)
 	}
+
 	if err := c.clearEndedRemovals(ctx, p, borrows, shares); err != nil {
 		return 0, err
 	}
+
 	if !shares && slices.Contains(p.Finalizers, v1alpha1.FinalizerProvider) {
 		gone, err := c.removeTenant(ctx, p, status)
 		switch {
@@ -52,6 +55,7 @@ func (c *Controller) finalize(ctx context.Context, p *v1alpha1.Peering, borrows,
 		}
 		return pollInterval, c.reportTenantBlocked(ctx, p)
 	}
+
 	return 0, nil
 }
 
@@ -63,6 +67,7 @@ func (c *Controller) removeTenant(ctx context.Context, p *v1alpha1.Peering, stat
 	if err := c.reportTransferredVolumes(ctx, p, c.tenants.Transferred); err != nil || !gone {
 		return false, err
 	}
+
 	status.Offer = nil
 	status.Tenant = nil
 	status.NodeLabels = nil
@@ -116,10 +121,12 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 		}
 		return gone, after, err
 	}
+
 	l := c.links[p.Name]
 	if p.Spec.API != nil {
 		l, _ = c.ensureLink(ctx, p) // without a link, the removal proceeds without the peer
 	}
+
 	peer := peerUnusable
 	s := link.State{}
 	if l != nil && !l.Unusable(time.Now()) {
@@ -127,6 +134,7 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 		s = l.State()
 		peer = stateOfPeer(observation{spec: p.Spec, localClusterID: c.cfg.ClusterID, link: s}, synced, time.Now())
 	}
+
 	switch peer {
 	case peerPending:
 		return false, pollInterval, nil
@@ -135,6 +143,7 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 			return false, 0, err
 		}
 	}
+
 	node := v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)
 	if gone, _, err = c.cfg.Nodes.Remove(ctx, p.Name, node, peer == peerUnusable); err != nil {
 		return false, 0, err
@@ -148,10 +157,12 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 			c.cfg.Log.Warn("failed to release tenant namespaces", zap.String("peer", p.Name), zap.Error(err))
 		}
 	}
+
 	c.closeLink(p.Name)
 	for _, n := range c.lastNodes[p.Name].Pools {
 		c.cfg.Policies.DeleteVirtualNode(n.Name)
 	}
+
 	delete(c.lastNodes, p.Name)
 	return true, 0, nil
 }
@@ -181,6 +192,7 @@ func (c *Controller) addFinalizers(ctx context.Context, p *v1alpha1.Peering, bor
 	if len(wanted) == len(p.Finalizers) {
 		return false, nil
 	}
+
 	return true, c.setFinalizers(ctx, p, wanted)
 }
 
@@ -201,6 +213,7 @@ func (c *Controller) setFinalizers(ctx context.Context, p *v1alpha1.Peering, fin
 	if err != nil {
 		return err
 	}
+
 	_, err = c.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("set finalizers of Peering %s: %w", p.Name, err)

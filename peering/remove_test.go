@@ -22,6 +22,7 @@ func TestStateOfPeer(t *testing.T) {
 			Status: v1alpha1.PeeringStatus{ClusterID: "cloud", Offer: offer},
 		}
 	}
+
 	for name, row := range map[string]struct {
 		link   link.State
 		synced bool
@@ -78,6 +79,7 @@ func TestAwaitVolumes(t *testing.T) {
 				Annotations: map[string]string{v1alpha1.AnnotationAbandonVolumes: row.annotation},
 			}}}
 			volumes := &fakeVolumes{names: []string{"a/1", "a/2", "a/3", "a/4", "a/5", "a/6"}}
+
 			c := &Controller{cfg: Config{Nodes: volumes, Log: zap.NewNop()}, status: newStatusWriter(stored)}
 			if _, err := c.awaitVolumes(t.Context(), stored.stored.DeepCopy(), row.usable); err != nil {
 				t.Fatal(err)
@@ -85,12 +87,14 @@ func TestAwaitVolumes(t *testing.T) {
 			if abandoned := volumes.names == nil; abandoned != (row.reason == "") {
 				t.Fatalf("abandoned: %t", abandoned)
 			}
+
 			for _, conditionType := range []string{v1alpha1.ConditionVolumesRemoved, v1alpha1.ConditionReady} {
 				got := meta.FindStatusCondition(stored.stored.Status.Conditions, conditionType)
 				if row.reason != "" && (got == nil || got.Reason != row.reason || !strings.Contains(got.Message, row.advice)) {
 					t.Errorf("%s is %+v, want reason %s and %q", conditionType, got, row.reason, row.advice)
 				}
 			}
+
 			volumes.names = nil
 			if _, err := c.awaitVolumes(t.Context(), stored.stored.DeepCopy(), row.usable); err != nil {
 				t.Fatal(err)
@@ -111,6 +115,7 @@ func TestReportTransferredVolumes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, conditionType := range []string{v1alpha1.ConditionTenantRemoved, v1alpha1.ConditionReady} {
 		got := meta.FindStatusCondition(stored.stored.Status.Conditions, conditionType)
 		if got == nil || stored.writes != 1 || !strings.Contains(got.Message, "(db-1/data)") ||
@@ -118,6 +123,7 @@ func TestReportTransferredVolumes(t *testing.T) {
 			t.Errorf("after %d writes, %s is %+v", stored.writes, conditionType, got)
 		}
 	}
+
 	if err := c.reportTransferredVolumes(t.Context(), stored.stored.DeepCopy(), nil); err != nil {
 		t.Fatal(err)
 	}

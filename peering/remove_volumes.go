@@ -41,6 +41,7 @@ func (c *Controller) awaitVolumes(ctx context.Context, p *v1alpha1.Peering, usab
 	if ok {
 		names = volumes.Volumes(p.Name)
 	}
+
 	switch {
 	case len(names) == 0:
 		return pollInterval, c.clearRemovalCondition(ctx, p, v1alpha1.ConditionVolumesRemoved)
@@ -48,11 +49,13 @@ func (c *Controller) awaitVolumes(ctx context.Context, p *v1alpha1.Peering, usab
 		c.cfg.Log.Info("abandoning volumes", zap.String("peer", p.Name), zap.Strings("volumes", names))
 		return pollInterval, volumes.AbandonVolumes(ctx, p.Name)
 	}
+
 	status := p.Status.DeepCopy()
 	blocked := volumesRemovedCondition(p, names, usable)
 	if p.Spec.Borrow != nil {
 		c.reportAccess(ctx, p, status, &observation{}) // the tunnel stays up for as long as this takes
 	}
+
 	setCondition(&status.Conditions, v1alpha1.ConditionVolumesRemoved, blocked, p.Generation)
 	if p.DeletionTimestamp != nil {
 		setCondition(&status.Conditions, v1alpha1.ConditionReady, blocked, p.Generation)
@@ -73,6 +76,7 @@ func volumesRemovedCondition(p *v1alpha1.Peering, names []string, usable bool) c
 			waits + ": move them home with spillway migrate --volumes, or have their owners copy the data " +
 				"and delete these PVCs once no pod mounts them, and their PersistentVolumes if those are retained"}
 	}
+
 	command := "spillway unpeer " + p.Name + " --force"
 	if p.DeletionTimestamp == nil {
 		command += " --borrow-only"
@@ -81,6 +85,7 @@ func volumesRemovedCondition(p *v1alpha1.Peering, names []string, usable bool) c
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonVolumesUnreachable,
 			waits + ", and without spec.api the peer cannot be reached: run spillway peer again and move them home, or give up the volumes with " + command}
 	}
+
 	return conditionState{metav1.ConditionFalse, v1alpha1.ReasonVolumesUnreachable,
 		waits + ", and the peer does not respond or no longer shares with this cluster: move them home when it is back, or give up the volumes with " + command}
 }
@@ -99,10 +104,12 @@ func (c *Controller) reportTransferredVolumes(ctx context.Context, p *v1alpha1.P
 	if len(pvcs) == 0 {
 		return c.clearRemovalCondition(ctx, p, v1alpha1.ConditionTenantRemoved)
 	}
+
 	keep := "restore spec.share"
 	if p.DeletionTimestamp != nil {
 		keep = "remove the finalizer " + v1alpha1.FinalizerProvider + " and run spillway peer again"
 	}
+
 	blocked := conditionState{metav1.ConditionFalse, v1alpha1.ReasonTransferredVolumes, fmt.Sprintf(
 		"the tenant has no access any more, but says that PVCs here have the only current copy of its data (%s): "+
 			"to let it fetch the data, %s; to delete the data, run kubectl annotate peering %s %s=true",
@@ -113,6 +120,7 @@ func (c *Controller) reportTransferredVolumes(ctx context.Context, p *v1alpha1.P
 	if p.DeletionTimestamp != nil && !awaitsVolumes(p) {
 		setCondition(&status.Conditions, v1alpha1.ConditionReady, blocked, p.Generation)
 	}
+
 	return c.status.write(ctx, p, status)
 }
 
@@ -129,6 +137,7 @@ func (c *Controller) clearEndedRemovals(ctx context.Context, p *v1alpha1.Peering
 	if err == nil && shares {
 		err = c.clearAnnotation(ctx, p, v1alpha1.AnnotationDiscardVolumes)
 	}
+
 	return err
 }
 

@@ -24,21 +24,25 @@ func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace 
 	if remote.Capacity != nil {
 		out.Capacity = new(sanitizeCapacity(*remote.Capacity))
 	}
+
 	out.NodeFeatures = nil
 	for _, feature := range supportedFeatures() {
 		if slices.Contains(remote.NodeFeatures, feature) {
 			out.NodeFeatures = append(out.NodeFeatures, feature)
 		}
 	}
+
 	if remote.Tenant == nil {
 		return &out
 	}
+
 	sanitized := *remote.Tenant
 	out.Tenant = &sanitized
 	sanitized.Namespaces = nil
 	if len(validation.IsDNS1123Subdomain(sanitized.IngressClassName)) > 0 {
 		sanitized.IngressClassName = ""
 	}
+
 	sanitized.Terms = sanitizeTerms(sanitized.Terms, out.Pools)
 	unknown := 0
 	localNames := map[string]bool{}
@@ -47,16 +51,19 @@ func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace 
 		if localNames[ns.Name] || remoteNames[ns.RemoteName] || !isValidNamespaceName(ns.Name) || !isValidNamespaceName(ns.RemoteName) {
 			continue
 		}
+
 		if !exists(ns.Name) {
 			unknown++
 			if unknown > maxUnknownNamespaces {
 				continue
 			}
 		}
+
 		localNames[ns.Name] = true
 		remoteNames[ns.RemoteName] = true
 		sanitized.Namespaces = append(sanitized.Namespaces, ns)
 	}
+
 	return &out
 }
 
@@ -65,6 +72,7 @@ func sanitizeTerms(terms *v1alpha1.PodTerms, pools []v1alpha1.PoolStatus) *v1alp
 	if terms == nil {
 		return nil
 	}
+
 	out := *terms
 	out.BudgetPools = nil
 	for _, pool := range pools {
@@ -72,6 +80,7 @@ func sanitizeTerms(terms *v1alpha1.PodTerms, pools []v1alpha1.PoolStatus) *v1alp
 			out.BudgetPools = append(out.BudgetPools, pool.Name)
 		}
 	}
+
 	if out.Priority != v1alpha1.TenantPriorityEqual && out.Priority != v1alpha1.TenantPriorityExpendable {
 		out.Priority = ""
 	}

@@ -39,6 +39,7 @@ func sanitizePools(pools []v1alpha1.PoolStatus) (out []v1alpha1.PoolStatus) {
 		if len(validation.IsDNS1123Subdomain(pool.PriorityClassName)) > 0 {
 			pool.PriorityClassName = ""
 		}
+
 		pool.Offer = sanitizeResources(pool.Offer, maxResources)
 		pool.NodeLabels = sanitizeNodeLabels(pool.NodeLabels)
 		pool.NodeSelector = sanitizeSelector(pool.NodeSelector)
@@ -48,6 +49,7 @@ func sanitizePools(pools []v1alpha1.PoolStatus) (out []v1alpha1.PoolStatus) {
 		pool.Capacity = sanitizeCapacity(pool.Capacity)
 		out = append(out, pool)
 	}
+
 	return out
 }
 
@@ -70,12 +72,14 @@ func limitCapacity(c v1alpha1.PoolCapacity, limit int) v1alpha1.PoolCapacity {
 	if namespace, name, _ := strings.Cut(c.ExhaustedBy, "/"); len(validation.IsDNS1123Label(namespace))+len(validation.IsDNS1123Subdomain(name)) == 0 {
 		out.ExhaustedBy = c.ExhaustedBy
 	}
+
 	for _, free := range c.FreeNodes {
 		if free.Count > 0 && len(out.FreeNodes) < v1alpha1.MaxFreeNodes {
 			out.FreeNodes = append(out.FreeNodes,
 				v1alpha1.FreeNodes{Count: min(free.Count, maxNodeCount), Free: sanitizeResources(free.Free, limit)})
 		}
 	}
+
 	if g := c.Grows; g != nil {
 		out.Grows = &v1alpha1.PoolGrowth{
 			UpTo: sanitizeResources(g.UpTo, limit), NodeSize: sanitizeResources(g.NodeSize, limit),
@@ -100,6 +104,7 @@ func sanitizeResources(list corev1.ResourceList, limit int) corev1.ResourceList 
 		}
 		out[name] = q
 	}
+
 	return out
 }
 

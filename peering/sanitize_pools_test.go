@@ -65,11 +65,13 @@ func TestSanitizeRemoteStatus_LimitsPools(t *testing.T) {
 	for i := range 2 * maxResources {
 		huge[corev1.ResourceName(fmt.Sprintf("a.%s/r%d", strings.Repeat("x", 60), i))] = resource.MustParse("1")
 	}
+
 	remote := &v1alpha1.PeeringStatus{Capacity: &v1alpha1.PoolCapacity{LargestNode: huge}}
 	for i := range 2 * v1alpha1.MaxPools {
 		remote.Capacity.FreeNodes = append(remote.Capacity.FreeNodes, v1alpha1.FreeNodes{Count: 1, Free: huge})
 		remote.Pools = append(remote.Pools, v1alpha1.PoolStatus{Name: fmt.Sprint("p", i), Offer: huge})
 	}
+
 	got := sanitizeRemoteStatus(remote, nil)
 	if len(got.Pools) != v1alpha1.MaxPools || len(got.Pools[0].Offer) != maxResources || len(got.Capacity.FreeNodes) != v1alpha1.MaxFreeNodes {
 		t.Errorf("%d pools, %d resources, %d free nodes", len(got.Pools), len(got.Pools[0].Offer), len(got.Capacity.FreeNodes))
@@ -88,17 +90,20 @@ func FuzzPoolNodes(f *testing.F) {
 	f.Add(valid)
 	f.Add([]byte(`{"offer":{"cpu":"1e30","a/b":"1"},"capacity":{"largestNode":{"a/b":"9e18","cpu":"-1"}}}`))
 	f.Add([]byte(`{"pools":[{"name":"gpu","offer":{"a/b":"1"},"taints":["a/b=c=d"],"nodeLabels":{"kubernetes.io/os":"a b"}}]}`))
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var remote v1alpha1.PeeringStatus
 		if json.Unmarshal(data, &remote) != nil {
 			return
 		}
+
 		for _, n := range poolNodes(borrowing(), sanitizeRemoteStatus(&remote, func(string) bool { return true })) {
 			for key, value := range n.Labels {
 				if !isValidLabel(key, value) {
 					t.Errorf("invalid label %q=%q", key, value)
 				}
 			}
+
 			for _, taint := range n.Taints {
 				if !isValidLabel(taint.Key, taint.Value) {
 					t.Errorf("invalid taint %v", taint)

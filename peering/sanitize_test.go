@@ -20,12 +20,14 @@ func TestSanitizeRemoteStatus(t *testing.T) {
 		}
 		return out
 	}
+
 	valid := v1alpha1.PeeringStatus{
 		Offer:        corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("8"), "nvidia.com/gpu": resource.MustParse("1")},
 		NodeLabels:   map[string]string{corev1.LabelArchStable: "arm64", corev1.LabelTopologyRegion: "eu"},
 		NodeFeatures: []string{"RestartAllContainersOnContainerExits"},
 		Tenant:       &v1alpha1.Tenant{IngressClassName: "public", Namespaces: namespaces("shop", "shop-1f2e", "gone", "gone-1f2e")},
 	}
+
 	for name, mutate := range map[string]func(*v1alpha1.PeeringStatus){
 		"valid status": func(*v1alpha1.PeeringStatus) {},
 		"labels that attract pods": func(s *v1alpha1.PeeringStatus) {
@@ -64,6 +66,7 @@ func TestSanitizeRemoteStatus_UnknownNamespaces(t *testing.T) {
 		remote.Tenant.Namespaces = append(remote.Tenant.Namespaces,
 			v1alpha1.TenantNamespace{Name: fmt.Sprintf("n%d", i), RemoteName: fmt.Sprintf("r%d", i)})
 	}
+
 	got := sanitizeRemoteStatus(&remote, func(namespace string) bool { return namespace > "n5" })
 	local := 0
 	for _, ns := range got.Tenant.Namespaces {
@@ -71,6 +74,7 @@ func TestSanitizeRemoteStatus_UnknownNamespaces(t *testing.T) {
 			local++
 		}
 	}
+
 	if unknown := len(got.Tenant.Namespaces) - local; unknown != maxUnknownNamespaces || local < maxUnknownNamespaces {
 		t.Errorf("got %d local and %d unknown namespaces", local, unknown)
 	}
@@ -82,10 +86,12 @@ func TestSupportedFeatures(t *testing.T) {
 		"DRANodeAllocatableResources", "DRAOptionalNodeOperations", "ExtendWebSocketsToKubelet",
 		"InPlacePodVerticalScalingMemoryBackedVolumes",
 	}
+
 	var known []string
 	for _, feature := range features.AllFeatures {
 		known = append(known, feature.Name())
 	}
+
 	slices.Sort(known)
 	if diff := cmp.Diff(known, slices.Sorted(slices.Values(append(unsupported, supportedFeatures()...)))); diff != "" {
 		t.Errorf("decide whether these features work through a virtual node (-Kubernetes +Spillway):\n%s", diff)

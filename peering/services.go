@@ -36,11 +36,13 @@ func (c *Controller) exchangeServices(p *v1alpha1.Peering, status *v1alpha1.Peer
 		c.withdrawExports(p, status)
 		return
 	}
+
 	down := network.IsTunnelDown(p.Status.Conditions)
 	if network.HasTunnel(&p.Spec) && !obs.tunnel.Syncing {
 		v := tunnelUpCondition(*obs)
 		down = network.IsTunnelDown([]metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: v.status, Reason: v.reason}})
 	}
+
 	location := locateExchange(p, status, c.cfg.ClusterID, obs.exchangeErr, obs.link.Remote)
 	peer := exchange.Peer{
 		Name: p.Name, ClusterID: p.Spec.ClusterID, Namespaces: p.Spec.Services.Namespaces,
@@ -48,6 +50,7 @@ func (c *Controller) exchangeServices(p *v1alpha1.Peering, status *v1alpha1.Peer
 		Labels: p.Labels, MaxImports: int(p.Spec.Services.MaxImports), Changed: func() { c.Wake(p.Name) }, Down: down,
 		Why: location.problem, Silent: location.pending,
 	}
+
 	switch l := c.links[p.Name]; {
 	case location.problem != "":
 	case location.local:
@@ -55,6 +58,7 @@ func (c *Controller) exchangeServices(p *v1alpha1.Peering, status *v1alpha1.Peer
 	case l != nil:
 		peer.Place = &exchange.Location{Client: l.Client, Namespace: p.Spec.API.TenantNamespace}
 	}
+
 	c.services.Set(peer)
 	obs.servicesProblem = cmp.Or(location.problem, c.services.Refusals(p.Name))
 }
@@ -107,6 +111,7 @@ func locateExchange(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, localID
 		return exchangeLocation{problem: "the peer has not prepared the exchange of Services: check the condition ServicesExchanged of Peering " +
 			remote.Name + " there"}
 	}
+
 	return exchangeLocation{}
 }
 

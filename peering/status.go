@@ -39,11 +39,13 @@ func (w *statusWriter) current(ctx context.Context, cached *v1alpha1.Peering) *v
 		w.forget(name)
 		return cached
 	}
+
 	stored, err := w.client.Get(ctx, name, metav1.GetOptions{})
 	w.recordResponse(name, "read", stored, err)
 	if err != nil || stored.UID != cached.UID {
 		return cached
 	}
+
 	trimPeering(stored)
 	return stored
 }
@@ -58,6 +60,7 @@ func (w *statusWriter) write(ctx context.Context, p *v1alpha1.Peering, status *v
 	if w.errs[p.Name] != nil || apiequality.Semantic.DeepEqual(&p.Status, status) {
 		return w.errs[p.Name]
 	}
+
 	patch, err := statuspatch.Diff(&p.Status, status)
 	if err != nil || string(patch) == "{}" {
 		return err
@@ -67,6 +70,7 @@ func (w *statusWriter) write(ctx context.Context, p *v1alpha1.Peering, status *v
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lateWriteTimeout)
 		defer cancel()
 	}
+
 	stored, err := statuspatch.Apply(ctx, w.client, p.Name, patch)
 	w.recordResponse(p.Name, "write", stored, err)
 	return w.errs[p.Name]

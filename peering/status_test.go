@@ -39,10 +39,12 @@ func (s *fakePeeringClient) Patch(_ context.Context, _ string, _ types.PatchType
 	if data, err = jsonpatch.MergePatch(data, patch); err != nil {
 		return nil, err
 	}
+
 	s.stored = &v1alpha1.Peering{}
 	if err := json.Unmarshal(data, s.stored); err != nil {
 		return nil, err
 	}
+
 	s.writes++
 	stored := s.change(func(*v1alpha1.Peering) {})
 	if s.loseResponse {
@@ -93,18 +95,21 @@ func TestStatusWriter_RevertsWithStaleCache(t *testing.T) {
 			if err := reconcileTunnelUp(t.Context(), w, server.reportPath(true)); err != nil {
 				t.Fatal(err)
 			}
+
 			down := server.reportPath(false)
 			up := server.reportPath(true)
 			server.loseResponse = loseResponse
 			if err := reconcileTunnelUp(t.Context(), w, down); (err != nil) != loseResponse || server.isTunnelUp() {
 				t.Fatalf("reconcile with the path down: %v, %+v", err, server.stored.Status)
 			}
+
 			server.loseResponse = false
 			for range 2 {
 				if err := reconcileTunnelUp(t.Context(), w, up); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			if !server.isTunnelUp() || server.writes != 3 {
 				t.Errorf("got %d writes, want 3; the status is %+v", server.writes, server.stored.Status)
 			}
@@ -133,6 +138,7 @@ func TestStatusWriter_RewritesAfterEtcdRestore(t *testing.T) {
 	if err := reconcileTunnelUp(t.Context(), w, backup); err != nil {
 		t.Fatal(err)
 	}
+
 	server.stored = backup.DeepCopy()
 	server.version = 1
 	if err := reconcileTunnelUp(t.Context(), w, backup); err != nil || !server.isTunnelUp() {

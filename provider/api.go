@@ -112,6 +112,7 @@ func (n *Nodes) runAPI(ctx context.Context, node *virtualNode) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		n.cfg.Log.Warn("cannot serve the kubelet API of a virtual node", zap.String("node", a.node),
 			zap.Duration("again", retryAfter), zap.Error(err))
 		select {
@@ -133,19 +134,23 @@ func (n *Nodes) onServing(node *virtualNode, port uint16) {
 func (n *Nodes) reservePorts(ctx context.Context) error {
 	n.portsMu.Lock()
 	defer n.portsMu.Unlock()
+
 	if n.portsReserved {
 		return nil
 	}
+
 	nodes, err := n.cfg.Client.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer})
 	if err != nil {
 		return fmt.Errorf("list virtual nodes: %w", err)
 	}
+
 	for i := range nodes.Items {
 		node := &nodes.Items[i]
 		if port := node.Status.DaemonEndpoints.KubeletEndpoint.Port; port > 0 && port <= math.MaxUint16 {
 			n.cfg.Kubelet.ReservePort(node.Name, uint16(port))
 		}
 	}
+
 	n.portsReserved = true
 	return nil
 }

@@ -51,15 +51,18 @@ func newKubeletServer(t *testing.T) (s *kubelet.Server, first uint16) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	first = uint16(l.Addr().(*net.TCPAddr).Port)
 	return kubelet.NewServer(kubelet.ServerConfig{
 		Address: netip.MustParseAddr("127.0.0.1"), FirstPort: first, Handler: describeNodeHandler, Log: zaptest.NewLogger(t),
@@ -74,6 +77,7 @@ func runNodes(t *testing.T, client kubernetes.Interface, s *kubelet.Server) (n *
 		Client: client, ClusterID: "id-1", Rules: allowAllRules{}, VolumeNamespace: "spillway-system", Kubelet: s,
 		Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 	})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ready := make(chan struct{})
 	done := make(chan struct{})
@@ -82,6 +86,7 @@ func runNodes(t *testing.T, client kubernetes.Interface, s *kubelet.Server) (n *
 		n.Run(ctx, ready)
 	}()
 	<-ready
+
 	return n, sync.OnceFunc(func() {
 		cancel()
 		<-done
@@ -121,11 +126,13 @@ func getBody(t *testing.T, port int32) (string, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return "", err
 	}
 	defer response.Body.Close()
+
 	body, err := io.ReadAll(response.Body)
 	return string(body), err
 }

@@ -47,6 +47,7 @@ func newGuardManager(cfg *Config) *guardManager {
 	if cfg.VolumeNamespace == "" {
 		return nil
 	}
+
 	g := &guardManager{cfg: cfg, reconcilers: map[string]*guardReconciler{}, openChanges: make(chan struct{}, 1),
 		nodeAdded: make(chan struct{}, 1), ready: make(chan struct{})}
 	g.boundPods = newBoundPods(cfg, g.enqueueAll)
@@ -74,8 +75,10 @@ func (g *guardManager) run(ctx context.Context) {
 	if g == nil {
 		return
 	}
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { g.retryRejectedPods(ctx) })
 	wg.Go(func() { g.pods.Run(ctx) })
 	if receive(ctx, g.nodeAdded) && receive(ctx, g.pods.Synced()) {
@@ -99,12 +102,14 @@ func (g *guardManager) add(peer, poolSuffix string, n *nodeController) *guardRec
 	if g == nil {
 		return nil
 	}
+
 	reconciler := &guardReconciler{manager: g, peer: peer, node: n.name, poolSuffix: poolSuffix, owner: n,
 		wake: make(chan struct{}, 1)}
 	reconciler.podCount.Store(1)
 	loop.Trigger(g.nodeAdded)
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.reconcilers[n.name] = reconciler
 	return reconciler
 }

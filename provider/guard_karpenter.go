@@ -82,6 +82,7 @@ func (g *guardReconciler) topologyValue(key string) string {
 func (g *guardManager) pollKarpenter(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	startCache := sync.OnceFunc(func() {
 		wg.Go(func() { g.boundPods.Run(ctx) })
 		wg.Go(func() {
@@ -90,6 +91,7 @@ func (g *guardManager) pollKarpenter(ctx context.Context) {
 			}
 		})
 	})
+
 	markReady := sync.OnceFunc(func() { close(g.ready) })
 	for {
 		interval := karpenterPollInterval
@@ -105,6 +107,7 @@ func (g *guardManager) pollKarpenter(ctx context.Context) {
 			}
 			markReady()
 		}
+
 		if !receive(ctx, time.After(interval)) {
 			return
 		}
@@ -182,6 +185,7 @@ func toleratingPodTerms(in guardInput) []corev1.PodAffinityTerm {
 	for _, ns := range in.open {
 		allowed.Insert(ns.Name)
 	}
+
 	allowed.Delete(in.excluded...)
 	templates := sets.New[reflector.Template]()
 	namespaces := sets.New[string]()
@@ -194,12 +198,14 @@ func toleratingPodTerms(in guardInput) []corev1.PodAffinityTerm {
 			namespaces.Insert(pod.Namespace)
 		}
 	}
+
 	if len(templates) > maxGuardedTemplates {
 		for t := range templates {
 			namespaces.Insert(t.Namespace)
 		}
 		clear(templates)
 	}
+
 	terms := templateTerms(templates.UnsortedList())
 	if len(namespaces) > 0 {
 		terms = append(terms, corev1.PodAffinityTerm{LabelSelector: nonDaemonSetPods(), Namespaces: sets.List(namespaces)})

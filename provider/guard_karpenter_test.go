@@ -21,6 +21,7 @@ func selectedByGuards(t *testing.T, guards []*corev1.Pod, pod *corev1.Pod) bool 
 		}
 		return selector.Matches(set)
 	}
+
 	return slices.ContainsFunc(guards, func(guard *corev1.Pod) bool {
 		term := antiAffinityTerms(guard)[0]
 		return matches(term.LabelSelector, pod.Labels) &&
@@ -42,6 +43,7 @@ func TestGuard_SelectionWithKarpenter(t *testing.T) {
 	}
 	finished := boundPod("closed", "", all)
 	finished.Status.Phase = corev1.PodSucceeded
+
 	rows := map[string]struct {
 		pod  *corev1.Pod
 		want bool
@@ -58,6 +60,7 @@ func TestGuard_SelectionWithKarpenter(t *testing.T) {
 		"bound, without a template":          {boundPod("jobs", "", all), true},
 		"finished":                           {finished, false},
 	}
+
 	in := guardInput{
 		topologyKey: corev1.LabelInstanceTypeStable, excluded: []string{"excluded"},
 		open: []*corev1.Namespace{namespaceWith("open", ""), namespaceWith("excluded", "")},
@@ -70,6 +73,7 @@ func TestGuard_SelectionWithKarpenter(t *testing.T) {
 			in.tolerating = append(in.tolerating, cached)
 		}
 	}
+
 	guards := testGuard().desiredPods(in)
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) {

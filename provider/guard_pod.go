@@ -38,6 +38,7 @@ func (g *guardReconciler) desiredPods(in guardInput) []*corev1.Pod {
 	if in.topologyKey == "" {
 		return nil
 	}
+
 	selector := nonDaemonSetPods()
 	terms := templateTerms(in.rejected)
 	if in.topologyKey != v1alpha1.LabelPeer {
@@ -48,11 +49,13 @@ func (g *guardReconciler) desiredPods(in guardInput) []*corev1.Pod {
 			terms[i].TopologyKey = v1alpha1.LabelNode // the template may still use the peer's other pools
 		}
 	}
+
 	if len(in.excluded) > 0 {
 		// For pods that the webhook has not seen, the scheduler would keep choosing this node and have each binding
 		// refused.
 		terms = append(terms, corev1.PodAffinityTerm{LabelSelector: selector, Namespaces: in.excluded})
 	}
+
 	out := []*corev1.Pod{g.newPod(in.topologyKey,
 		corev1.PodAffinityTerm{LabelSelector: selector, NamespaceSelector: closedNamespaces(in.open)}, g.revision.Load())}
 	for _, term := range terms {
@@ -69,6 +72,7 @@ func templateTerms(templates []reflector.Template) (terms []corev1.PodAffinityTe
 		namespaces[t.Label] = append(namespaces[t.Label], t.Namespace)
 		values[t.Label] = append(values[t.Label], t.Value)
 	}
+
 	for _, label := range slices.Sorted(maps.Keys(values)) {
 		terms = append(terms, corev1.PodAffinityTerm{
 			Namespaces: sets.List(sets.New(namespaces[label]...)),
@@ -77,6 +81,7 @@ func templateTerms(templates []reflector.Template) (terms []corev1.PodAffinityTe
 			}},
 		})
 	}
+
 	return terms
 }
 
@@ -107,6 +112,7 @@ func (g *guardReconciler) newPod(topologyKey string, term corev1.PodAffinityTerm
 	if revision > 0 {
 		pod.Spec.Containers[0].Env = []corev1.EnvVar{{Name: revisionEnvVar, Value: fmt.Sprint(revision)}}
 	}
+
 	hash := fnv.New32a()
 	_ = json.NewEncoder(hash).Encode(pod.Spec) // encoding a PodSpec into a hash cannot fail
 	pod.Name = fmt.Sprintf("guard-%s-%08x", g.peer, hash.Sum32())
@@ -125,6 +131,7 @@ func closedNamespaces(open []*corev1.Namespace) *metav1.LabelSelector {
 			names = append(names, ns.Name)
 		}
 	}
+
 	slices.Sort(names)
 	if len(names) > 0 {
 		selector.MatchExpressions = append(selector.MatchExpressions, metav1.LabelSelectorRequirement{
@@ -141,6 +148,7 @@ func guardStatus(pod *corev1.Pod, now metav1.Time) corev1.PodStatus {
 		corev1.ContainersReady, corev1.PodReady} {
 		s.Conditions = append(s.Conditions, corev1.PodCondition{Type: conditionType, Status: corev1.ConditionTrue, LastTransitionTime: now})
 	}
+
 	for _, c := range pod.Spec.Containers {
 		s.ContainerStatuses = append(s.ContainerStatuses, corev1.ContainerStatus{
 			Name: c.Name, Image: c.Image, Ready: true, Started: new(true),

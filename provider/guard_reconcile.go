@@ -58,12 +58,14 @@ func (g *guardReconciler) run(ctx context.Context) {
 	if g == nil || !receive(ctx, g.manager.ready) || !receive(ctx, g.owner.observed().Synced()) {
 		return
 	}
+
 	for ctx.Err() == nil {
 		var requeue <-chan time.Time
 		rejected, next := g.manager.home.RejectedTemplates(g.node)
 		if !next.IsZero() {
 			requeue = time.After(time.Until(next))
 		}
+
 		err := g.reconcile(ctx, rejected)
 		if err != nil {
 			requeue = time.After(guardRetryInterval)
@@ -71,6 +73,7 @@ func (g *guardReconciler) run(ctx context.Context) {
 		if !errors.Is(err, errNotSynced) && ctx.Err() == nil {
 			g.report(err)
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-g.wake:
@@ -92,12 +95,14 @@ func (g *guardReconciler) nodeLabels(userLabels map[string]string) map[string]st
 	if g == nil {
 		return nil
 	}
+
 	keys := []string{topologyKey(g.manager.karpenter.Load(), userLabels)}
 	for _, pod := range g.manager.pods.Index(indexByNode, g.node) {
 		for _, term := range antiAffinityTerms(pod) {
 			keys = append(keys, term.TopologyKey)
 		}
 	}
+
 	labels := map[string]string{}
 	for _, key := range karpenterTopologyKeys() {
 		if slices.Contains(keys, key) {
@@ -128,10 +133,12 @@ func (g *guardReconciler) createBeforeNode(ctx context.Context) error {
 	if err != nil || in.topologyKey == "" {
 		return err
 	}
+
 	err = g.execute(ctx, guardStep{guardCreate, g.desiredPods(in)[0]})
 	if statusCode(err) == 0 {
 		return err
 	}
+
 	g.report(err)
 	g.enqueue()
 	return nil
@@ -150,6 +157,7 @@ func (g *guardReconciler) reconcile(ctx context.Context, rejected []reflector.Te
 	if in.topologyKey == "" {
 		err = errNoTopologyKey
 	}
+
 	have := g.manager.pods.Index(indexByNode, g.node)
 	g.deleted = slices.DeleteFunc(g.deleted, func(pod *corev1.Pod) bool { return !slices.Contains(have, pod) })
 	g.revision.Store(nextRevision(g.revision.Load(), have, g.needsRenewal.Swap(false)))
@@ -171,6 +179,7 @@ func (g *guardReconciler) apply(ctx context.Context, want, have []*corev1.Pod) (
 		if wrote && !replaces {
 			return int32(len(want)), err
 		}
+
 		stepErr := g.execute(ctx, step)
 		err = cmp.Or(err, stepErr)
 		switch {
@@ -253,16 +262,19 @@ func planGuards(want, have []*corev1.Pod) guardStep {
 		}
 		return nil
 	}
+
 	for _, pod := range want {
 		if find(have, pod.Name) == nil {
 			return guardStep{guardCreate, pod}
 		}
 	}
+
 	for _, pod := range have {
 		if find(want, pod.Name) == nil && pod.DeletionTimestamp == nil {
 			return guardStep{guardDelete, pod}
 		}
 	}
+
 	for _, pod := range want {
 		switch existing := find(have, pod.Name); {
 		case existing.DeletionTimestamp != nil: // recreated once it is gone
@@ -272,6 +284,7 @@ func planGuards(want, have []*corev1.Pod) guardStep {
 			return guardStep{guardSetOwner, existing}
 		}
 	}
+
 	return guardStep{}
 }
 
@@ -279,6 +292,7 @@ func (g *guardReconciler) execute(ctx context.Context, s guardStep) error {
 	if s.action == guardNone {
 		return nil
 	}
+
 	pods := g.manager.cfg.Client.CoreV1().Pods(g.manager.cfg.VolumeNamespace)
 	var err error
 	switch s.action {
@@ -308,6 +322,7 @@ func (g *guardReconciler) execute(ctx context.Context, s guardStep) error {
 	if err != nil && !apierrors.IsNotFound(err) && (s.action == guardCreate || !apierrors.IsConflict(err)) {
 		return fmt.Errorf("%s guard %s: %w", s.action, s.pod.Name, err)
 	}
+
 	return nil
 }
 

@@ -36,6 +36,7 @@ func runWithGuards(t *testing.T, client *fake.Clientset) *Nodes {
 		VolumeNamespace: "spillway-system", PodName: "controller",
 		Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 	})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ready := make(chan struct{})
 	done := make(chan struct{})
@@ -47,6 +48,7 @@ func runWithGuards(t *testing.T, client *fake.Clientset) *Nodes {
 		cancel()
 		<-done
 	})
+
 	<-ready
 	n.Ensure(peerNamed("cloud"))
 	return n
@@ -62,6 +64,7 @@ func guardedDomains(t *testing.T, client *fake.Clientset) (domains []string, nod
 	if err := errors.Join(err, listErr); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, guard := range guards.Items {
 		key := antiAffinityTerms(&guard)[0].TopologyKey
 		domains = append(domains, key+"="+node.Labels[key])
@@ -148,12 +151,14 @@ func TestGuard_Denied(t *testing.T) {
 				client.Resources = row.served
 				denied := failWhile(client, "create", "pods", apierrors.NewBadRequest("denied"))
 				denied.Store(true)
+
 				n := runWithGuards(t, client)
 				got, _ := guardedDomains(t, client)
 				if state, _ := n.State("cloud"); !slices.Equal(got, row.want) || !state.Registered || state.Err != nil ||
 					!isDenied(state.GuardErr) {
 					t.Errorf("while denied: guards %v, want %v; state %+v", got, row.want, state)
 				}
+
 				denied.Store(false)
 				guardedDomains(t, client)
 				if state, _ := n.State("cloud"); onlyGuard(t, client).Name == old.Name || state.GuardErr != nil {
@@ -176,6 +181,7 @@ func TestGuard_QuotaConflict(t *testing.T) {
 		if got, _ := guardedDomains(t, client); len(got) != 1 {
 			t.Errorf("during the conflicts, the guards are %v, want the old one", got)
 		}
+
 		conflicts.Store(false)
 		guardedDomains(t, client)
 		if onlyGuard(t, client).Name == old.Name {
@@ -191,6 +197,7 @@ func TestGuard_ReplacedWhileNamespacesOpen(t *testing.T) {
 		for i := range 10 {
 			namespaces = append(namespaces, namespaceWith(fmt.Sprint("team-", i), ""))
 		}
+
 		client := informertest.NewClientset(namespaces...)
 		n := runWithGuards(t, client)
 		guardedDomains(t, client)
@@ -202,6 +209,7 @@ func TestGuard_ReplacedWhileNamespacesOpen(t *testing.T) {
 			rules.mu.Unlock()
 			n.RulesChanged(name)
 		}
+
 		first := onlyGuard(t, client)
 		var creates, withFirst atomic.Int32
 		client.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
@@ -212,6 +220,7 @@ func TestGuard_ReplacedWhileNamespacesOpen(t *testing.T) {
 			openNext()
 			return false, nil, nil
 		})
+
 		openNext()
 		guardedDomains(t, client)
 		onlyGuard(t, client)
@@ -237,6 +246,7 @@ func TestGuard_CopiesControllerFields(t *testing.T) {
 				},
 			},
 		})
+
 		runWithGuards(t, client)
 		guardedDomains(t, client)
 		guard := onlyGuard(t, client)
@@ -245,6 +255,7 @@ func TestGuard_CopiesControllerFields(t *testing.T) {
 		if diff := cmp.Diff(want, guard.Labels); diff != "" {
 			t.Errorf("labels (-want +got):\n%s", diff)
 		}
+
 		c := guard.Spec.Containers[0]
 		if c.Image != "registry.example/spillwayd:1" || c.SecurityContext.RunAsUser == nil ||
 			c.Resources.Limits.Memory().IsZero() || len(guard.Spec.ImagePullSecrets) > 0 {

@@ -109,6 +109,7 @@ func nextRevision(revision int32, existing []*corev1.Pod, renew bool) int32 {
 			}
 		}
 	}
+
 	if renew {
 		revision++
 	}

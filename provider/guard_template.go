@@ -25,6 +25,7 @@ func controllerPod(ctx context.Context, cfg *Config) *corev1.Pod {
 	if cfg.PodName == "" {
 		return nil
 	}
+
 	for {
 		pod, err := cfg.Client.CoreV1().Pods(cfg.VolumeNamespace).Get(ctx, cfg.PodName, metav1.GetOptions{})
 		if err == nil {
@@ -68,9 +69,11 @@ func guardTemplate(controller *corev1.Pod) *corev1.Pod {
 			}},
 		},
 	}
+
 	if controller != nil {
 		copyPolicyFields(pod, controller)
 	}
+
 	// The controller's Services, ReplicaSet and PodDisruptionBudget must not select a guard.
 	pod.Labels["app.kubernetes.io/name"] = "spillway-guard"
 	pod.Labels["app.kubernetes.io/component"] = "guard"
@@ -84,10 +87,12 @@ func copyPolicyFields(guard, controller *corev1.Pod) {
 	for _, key := range append(topologyLabels(), appsv1.DefaultDeploymentUniqueLabelKey) {
 		delete(guard.Labels, key)
 	}
+
 	i := slices.IndexFunc(controller.Spec.Containers, func(c corev1.Container) bool { return c.Name == controllerContainer })
 	if i < 0 {
 		return
 	}
+
 	from := &controller.Spec.Containers[i]
 	to := &guard.Spec.Containers[0]
 	guard.Spec.SecurityContext = controller.Spec.SecurityContext

@@ -47,6 +47,7 @@ func TestPlanGuards(t *testing.T) {
 	if want.Name == other.Name {
 		t.Fatalf("%s selects other namespaces but has the same name", want.Name)
 	}
+
 	with := func(pod *corev1.Pod, change ...func(*corev1.Pod)) *corev1.Pod {
 		pod = pod.DeepCopy()
 		for _, c := range change {
@@ -54,6 +55,7 @@ func TestPlanGuards(t *testing.T) {
 		}
 		return pod
 	}
+
 	running := func(pod *corev1.Pod) { pod.Status.Phase = corev1.PodRunning }
 	owned := func(pod *corev1.Pod) { pod.OwnerReferences = []metav1.OwnerReference{{Kind: "Node"}} }
 	terminating := func(pod *corev1.Pod) { pod.DeletionTimestamp = new(metav1.Now()) }
@@ -91,10 +93,12 @@ func TestGuard_AntiAffinity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	namespaces, err := metav1.LabelSelectorAsSelector(term.NamespaceSelector)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, row := range map[string]struct {
 		namespace *corev1.Namespace
 		pod       map[string]string
@@ -259,6 +263,7 @@ func TestGuard_Restart(t *testing.T) {
 				VolumeNamespace: "spillway-system",
 				Changed:         func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 			})
+
 			ctx, cancel := context.WithCancel(t.Context())
 			ready := make(chan struct{})
 			done := make(chan struct{})
@@ -270,6 +275,7 @@ func TestGuard_Restart(t *testing.T) {
 				cancel()
 				<-done
 			}()
+
 			<-ready
 			n.Ensure(peerNamed("cloud"))
 			settle()
@@ -277,6 +283,7 @@ func TestGuard_Restart(t *testing.T) {
 			settle()
 			return onlyGuard(t, client).Name
 		}
+
 		renew := func(n *Nodes) { n.guards.renew() }
 		renewed := runProcess(renew)
 		client.ClearActions()
@@ -319,11 +326,13 @@ func TestGuard_OneTermEach(t *testing.T) {
 		{Namespace: "shop", Label: "pod-template-hash", Value: "b"},
 	}
 	g := testGuard()
+
 	guards := g.desiredPods(guardInput{topologyKey: v1alpha1.LabelPeer,
 		open: []*corev1.Namespace{namespaceWith("media", ""), namespaceWith("shop", "")}, rejected: rejected})
 	if len(guards) != 3 {
 		t.Errorf("%d guards, want one for namespaces and one for each kind of template", len(guards))
 	}
+
 	names := map[string]bool{}
 	for _, guard := range guards {
 		names[guard.Name] = true
@@ -331,13 +340,16 @@ func TestGuard_OneTermEach(t *testing.T) {
 			t.Errorf("guard %s has %d terms", guard.Name, len(terms))
 		}
 	}
+
 	if len(names) != len(guards) {
 		t.Errorf("guards of the same name: %v", names)
 	}
+
 	step := planGuards(guards, []*corev1.Pod{guards[0]})
 	if step.action != guardCreate || step.pod.Name != guards[1].Name {
 		t.Errorf("first step: %q %s", step.action, step.pod.Name)
 	}
+
 	step = planGuards(guards[:1], guards)
 	if step.action != guardDelete || step.pod.Name == guards[0].Name {
 		t.Errorf("without rejected templates: %q %s", step.action, step.pod.Name)
@@ -370,18 +382,21 @@ func TestGuard_Residency(t *testing.T) {
 		}()
 		<-ready
 		n.Ensure(peerNamed("cloud"))
+
 		guardedNamespaces := func() (namespaces []string) {
 			<-time.After(time.Minute)
 			guards, err := client.CoreV1().Pods("spillway-system").List(t.Context(), metav1.ListOptions{})
 			if err != nil {
 				t.Error(err)
 			}
+
 			for _, guard := range guards.Items {
 				namespaces = append(namespaces,
 					guard.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].Namespaces...)
 			}
 			return namespaces
 		}
+
 		if got := guardedNamespaces(); !slices.Equal(got, []string{"shop"}) {
 			t.Errorf("the guards select %v, want shop", got)
 		}
@@ -392,6 +407,7 @@ func TestGuard_Residency(t *testing.T) {
 		if got := guardedNamespaces(); len(got) > 0 {
 			t.Errorf("without a rule the guards select %v", got)
 		}
+
 		cancel()
 		<-done
 	})

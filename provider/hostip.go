@@ -54,6 +54,7 @@ func (n *Nodes) pollCilium(ctx context.Context) {
 			n.cfg.Log.Warn("cannot discover the CNI; pods on virtual nodes are not synced until it is known",
 				zap.Duration("again", interval), zap.Error(err))
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-time.After(interval):

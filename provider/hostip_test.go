@@ -112,9 +112,11 @@ func TestNodes_HostIP(t *testing.T) {
 				}
 				return false, nil, nil
 			})
+
 			s, _ := newKubeletServer(t)
 			n, stop := runNodes(t, home, s)
 			defer stop()
+
 			east := peerNamed("east")
 			east.Remote = peerRunningPods()
 			n.Ensure(east)
@@ -133,6 +135,7 @@ func TestNodes_CiliumInstalledLater(t *testing.T) {
 	s, _ := newKubeletServer(t)
 	n, stop := runNodes(t, home, s)
 	defer stop()
+
 	east := peerNamed("east")
 	east.Remote = peerRunningPods()
 	n.Ensure(east)

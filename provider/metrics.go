@@ -71,6 +71,7 @@ func (n *Nodes) collectMetrics(s *metrics.Sink) {
 		snapshots = append(snapshots, c)
 	}
 	n.mu.Unlock()
+
 	for _, c := range snapshots {
 		c.collect(s)
 	}
@@ -95,10 +96,12 @@ func (c nodeSnapshot) collect(s *metrics.Sink) {
 		addResources(requested, resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{}))
 		addResources(requested, corev1.ResourceList{corev1.ResourcePods: *resource.NewQuantity(1, resource.DecimalSI)})
 	}
+
 	s.Set(podsReady, float64(ready), c.peer)
 	for phase, n := range phases {
 		s.Set(podsByPhase, float64(n), c.peer, string(phase))
 	}
+
 	for name, q := range c.offer {
 		s.Set(capacityOffered, q.AsApproximateFloat64(), c.peer, string(name), resourceUnit(name))
 		used := requested[name]

@@ -113,6 +113,7 @@ func newNodeController(name string, client kubernetes.Interface, state nodeState
 func (n *nodeController) setState(state nodeState) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if !slices.Equal(n.state.taints, state.taints) {
 		loop.Trigger(n.taintsChanged)
 	}
@@ -166,11 +167,13 @@ func takeSignal(c <-chan struct{}) bool {
 func (n *nodeController) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { n.observed().Run(ctx) })
 	wg.Go(func() { n.syncCSINode(ctx) })
 	if n.guard != nil && !receive(ctx, n.guard.manager.ready) {
 		return
 	}
+
 	for ctx.Err() == nil {
 		err := n.runOnce(ctx)
 		n.setRegistered(false, err)
@@ -184,9 +187,11 @@ func (n *nodeController) run(ctx context.Context) {
 func (n *nodeController) runOnce(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	if err := n.discoverCluster(ctx); err != nil {
 		return err
 	}
+
 	takeSignal(n.changed) // desiredNode below includes the change
 	exists, err := n.adopt(ctx)
 	if err == nil && !exists && n.guard != nil {
@@ -195,6 +200,7 @@ func (n *nodeController) runOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	leases := retryingLeaseClient{n.client.CoordinationV1().Leases(corev1.NamespaceNodeLease), n.labels()[v1alpha1.LabelPeer]}
 	controller, err := vknode.NewNodeController(n, n.desiredNode(), nodeClient{n.client.CoreV1().Nodes()},
 		vknode.WithNodeEnableLeaseV1WithRenewInterval(leases, leaseDurationSeconds, leaseRenewInterval),
@@ -205,6 +211,7 @@ func (n *nodeController) runOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	go func() {
 		select {
 		case <-controller.Ready():
@@ -391,6 +398,7 @@ func nodeConditions(s nodeState, since metav1.Time) []corev1.NodeCondition {
 	if s.ready {
 		ready = corev1.ConditionTrue
 	}
+
 	out := []corev1.NodeCondition{{
 		Type: corev1.NodeReady, Status: ready, Reason: s.reason, Message: s.message, LastTransitionTime: since,
 	}}

@@ -25,6 +25,7 @@ func (n *nodeController) adopt(ctx context.Context) (exists bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("get node %s: %w", n.name, err)
 	}
+
 	desired := n.desiredNode()
 	annotations := map[string]any{}
 	if applied, changed := withoutTopologyLabels(existing.Annotations[nodepool.AnnotationLastAppliedMeta], desired.Labels); changed {
@@ -54,6 +55,7 @@ func withoutTopologyLabels(applied string, desired map[string]string) (updated s
 	if json.Unmarshal([]byte(applied), &meta) != nil {
 		return "", false // without the annotation, the NodeController removes no labels
 	}
+
 	labels, _ := meta["labels"].(map[string]any)
 	for _, key := range topologyLabels() {
 		if _, keep := desired[key]; keep {
@@ -64,9 +66,11 @@ func withoutTopologyLabels(applied string, desired map[string]string) (updated s
 			changed = true
 		}
 	}
+
 	if !changed {
 		return "", false
 	}
+
 	raw, err := json.Marshal(meta)
 	return string(raw), err == nil
 }

@@ -35,12 +35,14 @@ func TestNode_AdoptSetsTaintValue(t *testing.T) {
 			client := informertest.NewClientset(&corev1.Node{
 				ObjectMeta: metav1.ObjectMeta{Name: peer.NodeName}, Spec: corev1.NodeSpec{Taints: row.before, Unschedulable: true},
 			})
+
 			n := newNodeController(peer.NodeName, client, ownNodeState(peer), func() {})
 			for range 2 {
 				if exists, err := n.adopt(t.Context()); err != nil || !exists {
 					t.Fatalf("exists: %v, error %v", exists, err)
 				}
 			}
+
 			got, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
@@ -48,17 +50,20 @@ func TestNode_AdoptSetsTaintValue(t *testing.T) {
 			if diff := cmp.Diff(row.want, got.Spec.Taints); diff != "" || !got.Spec.Unschedulable {
 				t.Errorf("taints (-want +got):\n%s; cordoned: %v", diff, got.Spec.Unschedulable)
 			}
+
 			writes := 0
 			for _, a := range client.Actions() {
 				if a.GetVerb() == "patch" {
 					writes++
 				}
 			}
+
 			if writes != row.writes {
 				t.Errorf("%d writes, want %d", writes, row.writes)
 			}
 		})
 	}
+
 	exists, err := newNodeController("new", informertest.NewClientset(), ownNodeState(peerWithOffer()), func() {}).adopt(t.Context())
 	if err != nil || exists {
 		t.Errorf("missing Node: exists %v, error %v", exists, err)
@@ -75,6 +80,7 @@ func TestNode_AdoptKeepsTopologyLabels(t *testing.T) {
 				nodepool.AnnotationLastAppliedMeta:            `{"name":"spillway-cloud","labels":{"kubernetes.io/hostname":"spillway-cloud","topology.kubernetes.io/zone":"eu-1","gone":"yes"}}`,
 				"virtual-kubelet.io/last-applied-node-status": `{}`,
 			}}})
+
 		labels := func() map[string]string {
 			node, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
 			if err != nil {
@@ -82,20 +88,24 @@ func TestNode_AdoptKeepsTopologyLabels(t *testing.T) {
 			}
 			return node.Labels
 		}
+
 		n := newNodeController(peer.NodeName, client, ownNodeState(peer), func() {})
 		go n.run(t.Context())
 		<-time.After(time.Minute)
 		synctest.Wait()
+
 		got := labels()
 		if got[corev1.LabelHostname] == "" || got[corev1.LabelTopologyZone] == "" || got["gone"] != "" ||
 			got[labelExcludeDisruption] == "" {
 			t.Errorf("labels %v: want hostname and zone kept, other stale labels removed, and new labels added", got)
 		}
+
 		patch := []byte(`{"metadata":{"labels":{"kubernetes.io/hostname":null}}}`)
 		if _, err := client.CoreV1().Nodes().Patch(t.Context(), peer.NodeName, types.MergePatchType, patch,
 			metav1.PatchOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		<-time.After(time.Hour)
 		synctest.Wait()
 		if name, restored := labels()[corev1.LabelHostname]; restored {
@@ -119,10 +129,12 @@ func TestNode_KeepsProviderID(t *testing.T) {
 		n.setState(ownNodeState(peer))
 		<-time.After(time.Hour)
 		synctest.Wait()
+
 		node, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
 		if err != nil || node.Spec.ProviderID != old || isNodeReady(node) {
 			t.Errorf("providerID is %s, want %s; ready: %t; %v", node.Spec.ProviderID, old, isNodeReady(node), err)
 		}
+
 		for _, a := range client.Actions() {
 			if p, ok := a.(clienttesting.PatchAction); ok && strings.Contains(string(p.GetPatch()), "providerID") {
 				t.Errorf("providerID was patched: %s", p.GetPatch())

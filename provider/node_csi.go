@@ -26,11 +26,13 @@ func (n *nodeController) syncCSINode(ctx context.Context) {
 		case <-n.created:
 		case <-retry:
 		}
+
 		retry = nil
 		node, exists := n.observed().Get("", n.name)
 		if !exists {
 			continue
 		}
+
 		csiNode := storageac.CSINode(n.name).WithSpec(storageac.CSINodeSpec()).
 			WithOwnerReferences(metaac.OwnerReference().WithAPIVersion("v1").WithKind("Node").WithName(n.name).WithUID(node.UID))
 		_, err := n.client.StorageV1().CSINodes().Apply(ctx, csiNode, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})

@@ -36,14 +36,17 @@ func (n *nodeController) discoverCluster(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("get server version: %w", err)
 	}
+
 	info := clusterInfo{version: version.GitVersion, addressType: corev1.NodeHostName}
 	if _, err := api.ServerResourcesForGroupVersionWithContext(ctx, openShiftAPI); err == nil {
 		info.addressType = corev1.NodeInternalIP
 	} else if !apierrors.IsNotFound(err) {
 		return fmt.Errorf("discover OpenShift API: %w", err)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.cluster != info {
 		n.cluster = info
 		n.requestUpdate()

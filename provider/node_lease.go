@@ -52,6 +52,7 @@ func retryLeaseRequest(ctx context.Context, request func() (*coordinationv1.Leas
 		if !logged && ctx.Err() == nil {
 			log.G(ctx).WithError(err).Warn("cannot get or create the node's Lease; retrying every second")
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil, nil

@@ -46,6 +46,7 @@ func TestDesiredNodeState(t *testing.T) {
 	lost.Lost = true
 	lost.Reason = "PeerUnreachable"
 	lost.Message = "no answer"
+
 	rows := map[string]struct {
 		peer   Peer
 		ready  bool
@@ -54,6 +55,7 @@ func TestDesiredNodeState(t *testing.T) {
 		"reachable peer": {peerWithOffer(), true, "PeerReady"},
 		"lost peer":      {lost, false, "PeerUnreachable"},
 	}
+
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) {
 			s := ownNodeState(row.peer)
@@ -74,6 +76,7 @@ func TestDesiredNode(t *testing.T) {
 		node.Spec.Taints[0] != (corev1.Taint{Key: v1alpha1.TaintVirtualNode, Value: "cloud", Effect: corev1.TaintEffectNoSchedule}) {
 		t.Errorf("taints %v: want only the virtual node taint", node.Spec.Taints)
 	}
+
 	for label, want := range map[string]string{
 		"type": "virtual-kubelet", corev1.LabelNodeExcludeBalancers: "true", "node.kubernetes.io/exclude-disruption": "true",
 		corev1.LabelArchStable: "arm64", corev1.LabelOSStable: "linux", corev1.LabelHostname: "",
@@ -83,6 +86,7 @@ func TestDesiredNode(t *testing.T) {
 			t.Errorf("label %s is %q, want %q", label, node.Labels[label], want)
 		}
 	}
+
 	if cpu := node.Status.Allocatable.Cpu().String(); cpu != "4" {
 		t.Errorf("allocatable cpu is %s, want 4", cpu)
 	}
@@ -133,6 +137,7 @@ func TestNode_AddressOnOpenShift(t *testing.T) {
 			if err := n.discoverCluster(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			addresses := n.desiredNode().Status.Addresses
 			if len(addresses) != 1 || addresses[0] != (corev1.NodeAddress{Type: want, Address: "192.0.2.7"}) {
 				t.Errorf("addresses %v, want one %s", addresses, want)
@@ -168,16 +173,19 @@ func TestDesiredNode_Golden(t *testing.T) {
 	n.readyTransition = metav1.Unix(1_800_000_000, 0)
 	n.cluster.version = "v1.37.1"
 	n.setEndpoint(netip.MustParseAddrPort("192.0.2.7:10351"))
+
 	got, err := yaml.Marshal(n.desiredNode())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const file = "testdata/node.yaml"
 	if *update {
 		if err := os.WriteFile(file, got, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -261,6 +269,7 @@ func TestNode_RecreatedAfterDeletion(t *testing.T) {
 		if err := client.Tracker().Delete(corev1.SchemeGroupVersion.WithResource("nodes"), "", peer.NodeName); err != nil {
 			t.Fatal(err)
 		}
+
 		<-time.After(time.Second)
 		synctest.Wait()
 		creates := 0
@@ -269,6 +278,7 @@ func TestNode_RecreatedAfterDeletion(t *testing.T) {
 				creates++
 			}
 		}
+
 		if creates != 2 {
 			t.Errorf("the node was created %d times, want 2", creates)
 		}
@@ -284,6 +294,7 @@ func TestNode_StopsWithoutAPIServer(t *testing.T) {
 			client.PrependReactor("*", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 				return down.Load(), nil, errors.New("connection refused")
 			})
+
 			n := newNodeController("spillway-cloud", client, ownNodeState(peerWithOffer()), func() {})
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan struct{})
@@ -294,6 +305,7 @@ func TestNode_StopsWithoutAPIServer(t *testing.T) {
 			<-time.After(time.Minute)
 			down.Store(true)
 			<-time.After(outage)
+
 			start := time.Now()
 			cancel()
 			<-done
@@ -312,6 +324,7 @@ func TestNode_KeepsNetworkUnavailable(t *testing.T) {
 		client := informertest.NewClientset()
 		n := newNodeController(peer.NodeName, client, ownNodeState(peer), func() {})
 		go n.run(t.Context())
+
 		conditionWrites := 0
 		const syncPeriod = 10 * time.Second
 		for elapsed := time.Duration(0); elapsed < time.Hour; elapsed += syncPeriod {
@@ -323,6 +336,7 @@ func TestNode_KeepsNetworkUnavailable(t *testing.T) {
 				n.setState(ownNodeState(peer))
 				synctest.Wait()
 			}
+
 			node, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
@@ -334,6 +348,7 @@ func TestNode_KeepsNetworkUnavailable(t *testing.T) {
 				c.Status == corev1.ConditionTrue {
 				continue
 			}
+
 			conditionWrites++
 			err = nodeutil.SetNodeCondition(client, types.NodeName(peer.NodeName), corev1.NodeCondition{
 				Type: corev1.NodeNetworkUnavailable, Status: corev1.ConditionTrue, Reason: "NoRouteCreated",
@@ -342,6 +357,7 @@ func TestNode_KeepsNetworkUnavailable(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if conditionWrites != 1 {
 			t.Errorf("NetworkUnavailable was set %d times, want once", conditionWrites)
 		}

@@ -34,6 +34,7 @@ func (n *nodeController) NotifyNodeStatus(ctx context.Context, notify func(*core
 func (n *nodeController) writeChanges(ctx context.Context, notify func(*corev1.Node)) {
 	refresh := time.NewTicker(clusterInfoInterval)
 	defer refresh.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -93,6 +94,7 @@ func (n *nodeController) patch(ctx context.Context, existing *corev1.Node, taint
 	n.mu.Lock()
 	desired := n.state.taints
 	n.mu.Unlock()
+
 	taints, owned := nodepool.MergeTaints(taints, nodepool.OwnedTaints(existing), desired)
 	if owned != existing.Annotations[v1alpha1.AnnotationOwnedTaints] {
 		annotations[v1alpha1.AnnotationOwnedTaints] = owned
@@ -100,9 +102,11 @@ func (n *nodeController) patch(ctx context.Context, existing *corev1.Node, taint
 			annotations[v1alpha1.AnnotationOwnedTaints] = nil
 		}
 	}
+
 	if len(annotations) == 0 && apiequality.Semantic.DeepEqual(taints, existing.Spec.Taints) {
 		return false, nil
 	}
+
 	raw, err := json.Marshal(map[string]any{
 		// With the resource version, the patch fails rather than drop a concurrently added taint.
 		"metadata": map[string]any{"resourceVersion": existing.ResourceVersion, "annotations": annotations},
@@ -111,6 +115,7 @@ func (n *nodeController) patch(ctx context.Context, existing *corev1.Node, taint
 	if err != nil {
 		return false, err
 	}
+
 	_, err = n.client.CoreV1().Nodes().Patch(ctx, n.name, types.MergePatchType, raw, metav1.PatchOptions{FieldManager: "spillway"})
 	return err == nil, err
 }

@@ -254,16 +254,19 @@ func (n *Nodes) Pods() (pods []*corev1.Pod, complete bool) {
 func (n *Nodes) Ensure(peer Peer) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	v := n.peers[peer.Peer]
 	if v == nil {
 		v = &runningPeer{}
 		n.peers[peer.Peer] = v
 	}
+
 	newPair := v.pair == nil || v.peer.Remote != peer.Remote
 	v.peer = peer
 	if newPair {
 		n.attachPair(v)
 	}
+
 	var added []*virtualNode
 	for _, pool := range peer.nodes() {
 		node := v.node(pool.Name)
@@ -274,14 +277,17 @@ func (n *Nodes) Ensure(peer Peer) {
 		}
 		node.pool = pool
 	}
+
 	v.pair.Set(n.reflectorStateLocked(v)) // before the pair runs, and before a new node gets pods
 	for _, node := range v.nodes {
 		node.controller.setState(desiredNodeState(peer, node.pool))
 		node.api.setBackend(peer, v.pair)
 	}
+
 	if newPair {
 		n.startPairLocked(v)
 	}
+
 	for _, node := range added {
 		n.startNodeLocked(node)
 	}
@@ -293,6 +299,7 @@ func (n *Nodes) State(name string) (State, bool) {
 	if !ok {
 		return State{}, false
 	}
+
 	s := State{Registered: true}
 	for _, node := range v.nodes {
 		registered, err := node.controller.status()
@@ -303,6 +310,7 @@ func (n *Nodes) State(name string) (State, bool) {
 		s.Err = cmp.Or(s.Err, err)
 		s.GuardErr = cmp.Or(s.GuardErr, node.controller.guardError())
 	}
+
 	s.Err = cmp.Or(s.Err, v.pair.Err())
 	access, _ := v.pair.Access()
 	s.Wanted = access.Tenant

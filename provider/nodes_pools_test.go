@@ -47,6 +47,7 @@ func newPoolClient(objects ...runtime.Object) *fake.Clientset {
 		}
 		return true, o, err
 	})
+
 	client.PrependWatchReactor("*", func(a clienttesting.Action) (bool, watch.Interface, error) {
 		r := a.(clienttesting.WatchAction).GetWatchRestrictions()
 		handled, w, err := unfiltered.React(a)
@@ -100,12 +101,14 @@ func expectNodes(t *testing.T, client *fake.Clientset, when string, want ...stri
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, node := range list.Items {
 		s := fmt.Sprintf("%s pool=%s cpu=%s", node.Name, node.Labels[v1alpha1.LabelPool], node.Status.Allocatable.Cpu())
 		for _, taint := range node.Spec.Taints[1:] {
 			s += " taint=" + taint.Value
 		}
+
 		if info := nodepool.InfoOf(&node); info != nil {
 			s += fmt.Sprint(" nodes=", info.Nodes)
 		}
@@ -114,6 +117,7 @@ func expectNodes(t *testing.T, client *fake.Clientset, when string, want ...stri
 		}
 		got = append(got, s)
 	}
+
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("nodes %s (-want +got):\n%s", when, diff)
 	}
@@ -126,6 +130,7 @@ func podNames(t *testing.T, client *fake.Clientset) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var names []string
 	for _, pod := range list.Items {
 		if pod.Labels[v1alpha1.LabelGuard] != "" {
@@ -133,6 +138,7 @@ func podNames(t *testing.T, client *fake.Clientset) string {
 		}
 		names = append(names, pod.Name)
 	}
+
 	slices.Sort(names)
 	return strings.Join(names, ", ")
 }
@@ -202,12 +208,14 @@ func TestNodes_RemoveDeletesAllPools(t *testing.T) {
 					n, stop = runNodes(t, client, nil)
 				}
 				defer stop()
+
 				for _, wantLeft := range []int{2, 0} {
 					settle()
 					if gone, left, err := n.Remove(t.Context(), "cloud", ownNode, true); err != nil || left != wantLeft || gone != (left == 0) {
 						t.Fatalf("gone %t, %d pods left, want %d; error %v", gone, left, wantLeft, err)
 					}
 				}
+
 				expectNodes(t, client, "after the removal")
 				if got := podNames(t, client); got != "local" {
 					t.Errorf("pods %q, want only the local one", got)
@@ -223,12 +231,14 @@ func TestNodes_KubeletAPIOfPools(t *testing.T) {
 	s, _ := newKubeletServer(t)
 	n, stop := runNodes(t, client, s)
 	defer stop()
+
 	n.Ensure(withPools(peerNamed("cloud")))
 	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); <-time.After(5 * time.Millisecond) {
 		if _, complete := n.Pods(); complete {
 			break
 		}
 	}
+
 	const format = `%s of cloud at https://cloud: %d pods, web %t, shop is "shop-1f2e", lost: <nil>`
 	expectBody(t, nodePort(t, client, ownNode), fmt.Sprintf(format, ownNode, 0, false))
 	expectBody(t, nodePort(t, client, gpuNode), fmt.Sprintf(format, gpuNode, 1, true))
@@ -253,15 +263,18 @@ func TestNode_CapacityWrites(t *testing.T) {
 					row.edit(&pool, step)
 					return desiredNodeState(peerWithOffer(), pool)
 				}
+
 				client := informertest.NewClientset()
 				n := newNodeController(ownNode, client, stateAt(0), func() {})
 				go n.run(t.Context())
 				settle()
 				client.ClearActions()
+
 				for step := range int32(100) {
 					n.setState(stateAt(step + 1))
 					<-time.After(100 * time.Millisecond)
 				}
+
 				settle()
 				writes := len(slices.DeleteFunc(client.Actions(), func(a clienttesting.Action) bool { return !a.Matches("patch", "nodes") }))
 				node, err := client.CoreV1().Nodes().Get(t.Context(), ownNode, metav1.GetOptions{})
@@ -314,8 +327,10 @@ func TestGuard_TemplateDomainIsOneNode(t *testing.T) {
 				if row.pools {
 					peer = withPools(peer)
 				}
+
 				n, stop := runNodes(t, client, nil)
 				defer stop()
+
 				n.Ensure(peer)
 				settle()
 				var got []string
@@ -329,6 +344,7 @@ func TestGuard_TemplateDomainIsOneNode(t *testing.T) {
 					key := antiAffinityTerms(g.desiredPods(in)[1])[0].TopologyKey
 					got = append(got, key+"="+node.Labels[key])
 				}
+
 				if !slices.Equal(got, row.want) {
 					t.Errorf("%s: the domains are %v, want %v", name, got, row.want)
 				}
@@ -349,11 +365,13 @@ func TestReflectorState_Pools(t *testing.T) {
 		gpuNode: {Name: "gpu", Terms: exhausted.Terms, StartsWithin: v1alpha1.DefaultStartsWithin},
 	}
 	wantOffers := map[string]corev1.ResourceList{ownNode: exhausted.Offer, gpuNode: exhausted.Offer, removed.Name: removed.Offer}
+
 	for name, pool := range got.Pools {
 		if pool.NodeLabels[v1alpha1.LabelPool] != pool.Name {
 			t.Errorf("node %s has the labels %v", name, pool.NodeLabels)
 		}
 	}
+
 	if diff := cmp.Diff([]any{want, wantOffers}, []any{got.Pools, got.Offers}, cmpopts.IgnoreFields(reflector.Pool{}, "NodeLabels")); diff != "" {
 		t.Errorf("pools and offers (-want +got):\n%s", diff)
 	}

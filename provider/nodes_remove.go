@@ -33,6 +33,7 @@ func (n *Nodes) Remove(ctx context.Context, name, nodeName string, force bool) (
 	if volumes, known := n.home.Volumes(name); !known || len(volumes) > 0 {
 		return false, 0, nil
 	}
+
 	if running {
 		n.mu.Lock()
 		delete(n.peers, name)
@@ -42,11 +43,13 @@ func (n *Nodes) Remove(ctx context.Context, name, nodeName string, force bool) (
 		}
 		v.stopPair()
 	}
+
 	for _, nodeName := range nodeNames {
 		if err := n.deleteNode(ctx, nodeName); err != nil {
 			return false, 0, err
 		}
 	}
+
 	reflector.DeletePeerMetrics(name)
 	return true, 0, nil
 }
@@ -68,16 +71,19 @@ func (n *Nodes) RemovePool(ctx context.Context, peer, nodeName string) (gone boo
 func (n *Nodes) takeEmptyNode(peer, nodeName string) *virtualNode {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	v := n.peers[peer]
 	if v == nil || nodeName == v.peer.NodeName {
 		return nil
 	}
+
 	node := v.node(nodeName)
 	pods, synced := v.pair.PodsOn(nodeName)
 	if node == nil || !node.pool.Removed || !synced ||
 		slices.ContainsFunc(pods, func(pod *corev1.Pod) bool { return !podstatus.IsTerminal(pod) }) {
 		return nil
 	}
+
 	v.nodes = slices.DeleteFunc(slices.Clone(v.nodes), func(other *virtualNode) bool { return other == node })
 	v.pair.Set(n.reflectorStateLocked(v))
 	return node
@@ -91,10 +97,12 @@ func (n *Nodes) nodeNames(ctx context.Context, v runningPeer, peer, ownNode stri
 		}
 		return names, nil
 	}
+
 	list, err := n.cfg.Client.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + peer})
 	if err != nil {
 		return nil, fmt.Errorf("list the virtual nodes of peer %s: %w", peer, err)
 	}
+
 	names = []string{ownNode}
 	for i := range list.Items {
 		if nodepool.IsExtraNode(&list.Items[i], peer, ownNode) {
@@ -112,6 +120,7 @@ func (n *Nodes) drain(ctx context.Context, pair *reflector.Pair, nodeNames []str
 			return 0, err
 		}
 	}
+
 	if pair != nil {
 		left, err = pair.Drain(ctx, force)
 		if !force {
@@ -119,6 +128,7 @@ func (n *Nodes) drain(ctx context.Context, pair *reflector.Pair, nodeNames []str
 		}
 		return left, err
 	}
+
 	for _, name := range nodeNames {
 		deleted, err := n.forceDeletePods(ctx, name, isWorkloadPod)
 		left += deleted
@@ -169,6 +179,7 @@ func (n *Nodes) forceDeletePods(ctx context.Context, nodeName string, matches fu
 		}); err != nil {
 		return 0, fmt.Errorf("list pods on node %s: %w", nodeName, err)
 	}
+
 	for _, pod := range pods {
 		err := n.cfg.Client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{
 			GracePeriodSeconds: new(int64), Preconditions: metav1.NewUIDPreconditions(string(pod.UID)),
@@ -178,6 +189,7 @@ func (n *Nodes) forceDeletePods(ctx context.Context, nodeName string, matches fu
 		}
 		deleted++
 	}
+
 	return deleted, nil
 }
 

@@ -98,6 +98,7 @@ func (n *Nodes) startLocked(functions ...func(context.Context)) (stop func()) {
 			run(ctx)
 		})
 	}
+
 	return func() {
 		cancel()
 		wg.Wait()
@@ -113,20 +114,24 @@ func desiredNodeState(peer Peer, pool nodepool.Node) nodeState {
 			delete(labels, key)
 		}
 	}
+
 	labels[v1alpha1.LabelPeer] = peer.Peer
 	labels[v1alpha1.LabelPeerPrefix+peer.Peer] = ""
 	if pool.Pool != "" {
 		labels[v1alpha1.LabelNode] = pool.Name // the topology key of template guards
 	}
+
 	s := nodeState{
 		labels: labels, taints: pool.Taints, allocatable: pool.Offer,
 		version: peer.Version, podSecurity: peer.TwinSecurity, volumes: peer.TwinVolumes,
 		features: peer.Features, storage: peer.StorageLimit, tunnelDown: peer.TunnelDown,
 		ready: true, reason: "PeerReady", message: "peer " + peer.Peer + " is reachable and accepts pods",
 	}
+
 	if pool.Info != nil {
 		s.capacity = pool.Info.Encode()
 	}
+
 	switch {
 	case peer.Lost:
 		s.ready = false
@@ -135,6 +140,7 @@ func desiredNodeState(peer Peer, pool nodepool.Node) nodeState {
 	case pool.Removed: // it stays Ready, or its pods would be evicted
 		s.message = "pool " + pool.Pool + " of peer " + peer.Peer + " is not borrowed or not offered: the node accepts no new pods"
 	}
+
 	return s
 }
 
@@ -146,6 +152,7 @@ func (n *Nodes) reflectorStateLocked(v *runningPeer) reflector.State {
 		pools[node.pool.Name] = reflectorPool(v.peer, node.pool)
 		offers[node.pool.Name] = node.pool.Offer
 	}
+
 	peer := &v.peer
 	return reflector.State{
 		Namespaces: peer.Namespaces, NodeIPs: n.hostIPsLocked(), Addresses: peer.Addresses,

@@ -21,6 +21,7 @@ func (p *Pair) Access() (Access, bool) {
 	if !p.core.Home.HasSynced() || !p.core.Pods.HasSynced() {
 		return Access{}, false
 	}
+
 	grants := p.core.Grants()
 	held := p.heldNamespaces()
 	access := Access{Tenant: []string{}, Reachable: map[string]bool{}}
@@ -29,6 +30,7 @@ func (p *Pair) Access() (Access, bool) {
 			grants[namespace] = residency.Grant{}
 		}
 	}
+
 	for namespace, g := range grants {
 		if residency.Decide(g, residency.Object{Kind: residency.Namespace, Present: p.core.Namespace(namespace) != nil,
 			InUse: held[namespace]}) == residency.Sync {
@@ -39,6 +41,7 @@ func (p *Pair) Access() (Access, bool) {
 			access.Reachable[namespace] = action == residency.Sync
 		}
 	}
+
 	slices.Sort(access.Tenant)
 	if p.core.IsSuspended() {
 		access.Tenant = nil
@@ -53,6 +56,7 @@ func (p *Pair) heldNamespaces() map[string]bool {
 	for _, namespace := range p.home.volumes.Namespaces(p.core.Config.Peer) {
 		held[namespace] = true
 	}
+
 	for _, ns := range p.core.AllNamespaces() {
 		// PVCs of a namespace that home does not have are left to the provider, which keeps them and notifies its
 		// administrator.
@@ -61,6 +65,7 @@ func (p *Pair) heldNamespaces() map[string]bool {
 			held[ns.Local] = true
 		}
 	}
+
 	return held
 }
 

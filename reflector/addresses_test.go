@@ -22,6 +22,7 @@ func TestPair_PodIPIsTranslated(t *testing.T) {
 		}
 		return table
 	}
+
 	prepare := func(env *testEnv) { env.setState(func(s *State) { s.Addresses = table("100.70.0.0/16") }) }
 	runPair(t, objs(LocalPod()), objs(TwinOf(LocalPod(), Running)), prepare, func(env *testEnv) {
 		expectPodIP := func(what, want string) {
@@ -29,14 +30,17 @@ func TestPair_PodIPIsTranslated(t *testing.T) {
 			if err != nil {
 				env.Fatal(err)
 			}
+
 			var got []string
 			for _, ip := range pod.Status.PodIPs {
 				got = append(got, ip.IP)
 			}
+
 			if pod.Status.PodIP != want || (want != "" && (len(got) != 1 || got[0] != want)) || (want == "" && len(got) > 0) {
 				env.Errorf("%s: the pod shows %q and %q, want %q", what, pod.Status.PodIP, got, want)
 			}
 		}
+
 		expectPodIP("start", "100.70.0.7")
 		env.expectWrites("start", []string{"patch pods/status shop/web"}, nil)
 		env.setState(func(s *State) { s.Addresses = table("100.70.0.0/16") })
@@ -75,11 +79,13 @@ func TestPair_HostIP(t *testing.T) {
 		if remote, ok := env.pair.RemoteNamespace("other"); ok {
 			env.Errorf("a namespace that is not offloaded maps to %q", remote)
 		}
+
 		another := LocalPod(func(pod *corev1.Pod) { pod.UID = "another" })
 		if env.pair.Absent(pod) || !env.pair.Absent(another) {
 			env.Errorf("Absent is %[2]t for the twin's pod %[1]s and %[3]t for a recreated pod, want false and true",
 				pod.UID, env.pair.Absent(pod), env.pair.Absent(another))
 		}
+
 		env.advance(time.Minute)
 		env.expectWrites("an idle minute", nil, nil)
 		env.setState(func(s *State) { s.NodeIPs = nil })

@@ -41,6 +41,7 @@ func TestPair_CachesHoldOnlyWhatIsOffloaded(t *testing.T) {
 		&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "annotated", Namespace: "shop", Annotations: text}},
 		&corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "annotated", Namespace: "closed", Annotations: text}},
 		&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "annotated", Namespace: "closed", Annotations: text}})
+
 	runPair(t, atHome, nil, nil, func(env *testEnv) {
 		largeObjects := func() int {
 			return (cachedBytes[*corev1.Secret](env, core.KindSecret) + cachedBytes[*corev1.ConfigMap](env, core.KindConfigMap) +
@@ -50,6 +51,7 @@ func TestPair_CachesHoldOnlyWhatIsOffloaded(t *testing.T) {
 		if n := largeObjects(); n != 1 {
 			t.Errorf("%d large objects are cached, want the Secret of the pod", n)
 		}
+
 		env.remove(env.home, "pods", "shop", "web")
 		env.settle()
 		n := largeObjects()
@@ -68,11 +70,13 @@ func TestHome_WithoutPeersWatchesNoObjects(t *testing.T) {
 		var running sync.WaitGroup
 		defer running.Wait()
 		defer cancel()
+
 		running.Go(func() { home.Run(ctx) })
 		synctest.Wait()
 		if _, known := home.ExternalEndpoints(); !known {
 			t.Error("the tunnel waits for watches that do not run")
 		}
+
 		synctest.Wait()
 		for _, a := range server.Actions() {
 			if r := a.GetResource().Resource; r != "namespaces" && !strings.HasPrefix(r, "persistentvolume") {
@@ -105,12 +109,14 @@ func TestPair_NamespaceBudget(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		env.settle()
 		env.expectPeerWrites("beyond the limit", "create secrets blog-1f2e/key", "create pods blog-1f2e/web")
 		pod, _ := env.pair.Pod("shop", "second")
 		if c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil || c.Reason != core.ReasonTooLarge {
 			t.Errorf("unexpected condition of the waiting pod: %v", c)
 		}
+
 		env.remove(env.home, "pods", "shop", "web")
 		env.advance(core.RejectedRetryInterval + time.Second)
 		env.expectPeerWrites("the budget has capacity", "delete pods shop-1f2e/web", "delete secrets shop-1f2e/first",
@@ -125,15 +131,18 @@ func TestPair_PeerBudget(t *testing.T) {
 		secret.Labels = map[string]string{v1alpha1.LabelOrigin: "consumer-1"}
 		flood = append(flood, secret)
 	}
+
 	runPair(t, objs(LocalPod()), flood, func(env *testEnv) { env.pair.core.Budget.Total = 5 * Large }, func(env *testEnv) {
 		if env.pair.Err() == nil || env.pair.Wanted() != nil || env.pair.core.Budget.Used() != 0 {
 			t.Errorf("error %v, wanted %v, %d bytes held", env.pair.Err(), env.pair.Wanted(), env.pair.core.Budget.Used())
 		}
+
 		env.expectPeerWrites("suspended")
 		env.expectAccess("suspended", nil, map[string]bool{"shop": true})
 		for _, o := range flood {
 			env.remove(env.peer, "secrets", "shop-1f2e", o.(metav1.Object).GetName())
 		}
+
 		env.advance(core.SuspendDuration)
 		env.expectPeerWrites("resumed", "create pods shop-1f2e/web")
 		if err := env.pair.Err(); err != nil {
@@ -173,6 +182,7 @@ func TestPair_LargePods(t *testing.T) {
 				}
 			}
 		}
+
 		env.advance(time.Minute)
 		env.expectPeerWrites("beyond the limit")
 		for namespace, want := range map[string]map[string]int{"shop": {core.ReasonTooLarge: 10, "cached": 1},
@@ -181,9 +191,11 @@ func TestPair_LargePods(t *testing.T) {
 				t.Errorf("pods of %s: %v, want %v", namespace, got, want)
 			}
 		}
+
 		for i := range 9 {
 			env.remove(env.home, "pods", "shop", fmt.Sprint("pod-", i))
 		}
+
 		env.remove(env.home, "pods", "shop", "first")
 		env.advance(2 * core.RejectedRetryInterval)
 		env.expectPeerWrites("the budget has capacity", "delete pods shop-1f2e/first", "create pods shop-1f2e/pod-9")
@@ -191,6 +203,7 @@ func TestPair_LargePods(t *testing.T) {
 		if err != nil || core.Cost(twin) < Large {
 			t.Error("the twin is not created from the whole pod")
 		}
+
 		env.remove(env.home, "pods", "shop", "pod-9")
 		env.settle()
 		if used := env.pair.home.core.Budget.Used(); used != 0 {
@@ -207,6 +220,7 @@ func TestPair_StubWithTwinKeepsItsSecret(t *testing.T) {
 	secret.Namespace = "closed"
 	copied.Namespace = "shop-1f2e"
 	copied.Labels = map[string]string{v1alpha1.LabelOrigin: "consumer-1"}
+
 	var unavailable atomic.Bool
 	unavailable.Store(true)
 	prepare := func(env *testEnv) {
@@ -215,6 +229,7 @@ func TestPair_StubWithTwinKeepsItsSecret(t *testing.T) {
 			return unavailable.Load(), nil, errors.New("unavailable")
 		})
 	}
+
 	runPair(t, objs(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "closed"}}, pod, secret),
 		objs(TwinOf(pod), copied), prepare, func(env *testEnv) {
 			env.setState(func(s *State) { s.Namespaces = map[string]string{"closed": "shop-1f2e"} })
@@ -240,6 +255,7 @@ func TestPair_TwinsCountAgainstTheirNamespace(t *testing.T) {
 		})); err != nil {
 			t.Fatal(err)
 		}
+
 		env.settle()
 		env.expectPeerWrites("beyond the limit")
 		env.remove(env.home, "pods", "shop", "web")

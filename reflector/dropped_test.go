@@ -34,12 +34,14 @@ func TestPair_DroppedFieldsAreReportedOnce(t *testing.T) {
 			}
 		}
 	}
+
 	withoutHostnameOverride := func(env *testEnv) {
 		env.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			a.(clienttesting.CreateAction).GetObject().(*corev1.Pod).Spec.HostnameOverride = nil
 			return false, nil, nil
 		})
 	}
+
 	for name, tc := range map[string]struct {
 		pod  *corev1.Pod
 		want []string
@@ -60,6 +62,7 @@ func TestPair_DroppedFieldsAreReportedOnce(t *testing.T) {
 				if got := len(env.events.Events); got != len(tc.want) {
 					env.Fatalf("got %d Events, want %d", got, len(tc.want))
 				}
+
 				for _, want := range tc.want {
 					if got := <-env.events.Events; !strings.Contains(got, want) {
 						env.Errorf("got Event %q, want %q", got, want)
@@ -83,10 +86,12 @@ func TestPair_EssentialFields(t *testing.T) {
 			return len(create.CreateOptions.DryRun) > 0, pod, nil
 		})
 	}
+
 	runPair(t, objs(LocalPod(func(pod *corev1.Pod) { pod.Spec.HostUsers = new(false) })), nil, oldPeer, func(env *testEnv) {
 		if _, err := env.peer.CoreV1().Pods("shop-1f2e").Get(env.Context(), "web", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 			env.Fatalf("getting the twin returned %v, want NotFound", err)
 		}
+
 		const want = "far: the pod would run without spec.hostUsers:"
 		c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)
 		if c == nil || c.Reason != v1alpha1.ReasonTwinRefused || !strings.HasPrefix(c.Message, want) {
@@ -95,6 +100,7 @@ func TestPair_EssentialFields(t *testing.T) {
 		if got := <-env.events.Events; !strings.HasPrefix(got, "Warning "+v1alpha1.ReasonTwinRefused+" "+want) {
 			env.Errorf("got Event %q, want %q", got, want)
 		}
+
 		upgraded.Store(true)
 		env.advance(2 * core.RejectedRetryInterval)
 		if env.twin().Spec.HostUsers == nil {
@@ -110,6 +116,7 @@ func TestPair_RefusedResize(t *testing.T) {
 			pod.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
 		}
 	}
+
 	for want, refusal := range map[string]error{
 		"exceeded quota": apierrors.NewForbidden(corev1.Resource("pods"), "web", errors.New("exceeded quota")),
 		"cannot resize pods in place": apierrors.NewGenericServerResponse(http.StatusNotFound, "",
@@ -122,6 +129,7 @@ func TestPair_RefusedResize(t *testing.T) {
 					return a.GetSubresource() == translate.SubresourceResize && !accepts.Load(), nil, refusal
 				})
 			}
+
 			runPair(t, objs(LocalPod(requesting("1"))), nil, refusing, func(env *testEnv) {
 				pending := func() *corev1.PodCondition {
 					return translate.Condition(env.localPod().Status.Conditions, corev1.PodResizePending)
@@ -136,14 +144,17 @@ func TestPair_RefusedResize(t *testing.T) {
 				if len(env.events.Events) == 0 {
 					env.Fatal("got no Event")
 				}
+
 				if got := <-env.events.Events; !strings.Contains(got, want) {
 					env.Errorf("got Event %q, want %q", got, want)
 				}
+
 				env.writes(env.home)
 				env.advance(3 * core.RejectedRetryInterval)
 				if got := env.writes(env.home); len(got) > 0 {
 					env.Errorf("retries wrote at home: %v", got)
 				}
+
 				accepts.Store(true)
 				env.advance(2 * core.RejectedRetryInterval)
 				if cpu := env.twin().Spec.Containers[0].Resources.Requests.Cpu(); cpu.Value() != 2 || pending() != nil {

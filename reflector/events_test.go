@@ -45,6 +45,7 @@ func (env *testEnv) forwardedEvents() []string {
 	if err != nil {
 		env.Fatal(err)
 	}
+
 	var out []string
 	for _, e := range list.Items {
 		if e.InvolvedObject.UID != "local-1" || e.InvolvedObject.Namespace != "shop" || e.InvolvedObject.Name != "web" {
@@ -82,10 +83,12 @@ func TestPair_Events(t *testing.T) {
 		if diff := cmp.Diff([]string{"BackOff x1 pod web_shop(twin-1) failed"}, env.forwardedEvents()); diff != "" {
 			env.Errorf("Events (-want +got):\n%s", diff)
 		}
+
 		for n := range int32(20) {
 			env.emit(remoteWarning("web.1", "pod web_shop-1f2e(twin-1) failed", n+2))
 			env.advance(time.Second)
 		}
+
 		env.emit(remoteWarning("web.2", "pod web_shop-1f2e(twin-1) failed", 1)) // a restarted kubelet starts a new Event
 		env.advance(time.Minute)
 		if diff := cmp.Diff([]string{"BackOff x21 pod web_shop(twin-1) failed"}, env.forwardedEvents()); diff != "" {
@@ -94,6 +97,7 @@ func TestPair_Events(t *testing.T) {
 		if diff := cmp.Diff(map[string]int{"create": 1, "patch": 2}, env.eventWrites()); diff != "" {
 			env.Errorf("writes in 80 seconds (-want +got):\n%s", diff)
 		}
+
 		env.advance(time.Hour)
 		if diff := cmp.Diff(map[string]int{}, env.eventWrites()); diff != "" {
 			env.Errorf("writes in an hour without changes (-want +got):\n%s", diff)
@@ -109,6 +113,7 @@ func TestPair_UnrelatedEventsAreDropped(t *testing.T) {
 	foreign.InvolvedObject.Name = "db"
 	normal := remoteWarning("web.2", "pulled", 1)
 	normal.Type = corev1.EventTypeNormal
+
 	withTwin(t, nil, func(env *testEnv) {
 		for _, e := range []*corev1.Event{earlier, foreign, normal} {
 			env.emit(e)
@@ -131,6 +136,7 @@ func TestPair_NormalEvents(t *testing.T) {
 		if got := env.forwardedEvents(); len(got) > 0 {
 			env.Errorf("forwarded without opt-in: %v", got)
 		}
+
 		env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
 			pod.Annotations = map[string]string{v1alpha1.KeyEvents: "all"}
 		}}))
@@ -166,6 +172,7 @@ func TestPair_EventsAfterRestart(t *testing.T) {
 			if name == "new" {
 				continue
 			}
+
 			forwarded := translate.Event(e, LocalPod(), translateEnv)
 			forwarded.Count = 1
 			if err := env.home.Tracker().Add(forwarded); err != nil {
@@ -173,6 +180,7 @@ func TestPair_EventsAfterRestart(t *testing.T) {
 			}
 		}
 	}
+
 	withTwin(t, prepare, func(env *testEnv) {
 		if diff := cmp.Diff(map[string]int{"create": 1, "patch": 1}, env.eventWrites()); diff != "" {
 			env.Errorf("writes after the start (-want +got):\n%s", diff)
@@ -189,17 +197,21 @@ func TestPair_EventsAreBounded(t *testing.T) {
 		for i := range 3 * events.EventBurst {
 			env.emit(remoteWarning(fmt.Sprintf("web.%d", i), fmt.Sprintf("failure %d", i), 1))
 		}
+
 		env.advance(5 * time.Minute)
 		if n := env.eventWrites()["create"]; n != events.EventBurst {
 			env.Errorf("%d new Events of a pod in five minutes, want %d", n, events.EventBurst)
 		}
+
 		for i := range 20 {
 			env.emit(remoteWarning(fmt.Sprintf("web.1%d", i), fmt.Sprintf("another failure %d", i), 1))
 		}
+
 		env.advance(time.Minute)
 		if n := env.eventWrites()["create"]; n != 1 {
 			env.Errorf("%d new Events after five minutes, want 1", n)
 		}
+
 		env.remove(env.home, "pods", "shop", "web")
 		env.settle()
 		if _, n := env.pair.home.events.Len(); n != 0 {
@@ -217,16 +229,19 @@ func TestPair_EventsBlockNoPod(t *testing.T) {
 			})
 		}
 	}
+
 	runPair(t, objs(LocalPod()), nil, prepare, func(env *testEnv) {
 		env.expectWrites("start", nil, []string{"create pods shop-1f2e/web"})
 	})
 	var unavailable atomic.Bool
 	unavailable.Store(true)
+
 	slow := func(env *testEnv) {
 		env.home.PrependReactor("create", "events", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return unavailable.Load(), nil, apierrors.NewServiceUnavailable("away")
 		})
 	}
+
 	withTwin(t, slow, func(env *testEnv) {
 		env.emit(remoteWarning("web.1", "failed", 1))
 		env.advance(time.Minute)

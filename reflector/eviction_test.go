@@ -35,6 +35,7 @@ func TestPair_DisplacedPodIsEvicted(t *testing.T) {
 					return a.GetSubresource() == "eviction", nil, nil // keep the pod; the test checks only the request
 				})
 			}
+
 			local := LocalPod(Running, row.change)
 			runPair(t, objs(local), objs(TwinOf(LocalPod(), Running)), evicts, func(env *testEnv) {
 				env.remove(env.peer, "pods", "shop-1f2e", "web")
@@ -46,6 +47,7 @@ func TestPair_DisplacedPodIsEvicted(t *testing.T) {
 				env.advance(pods.RescheduleTimeout - 5*time.Second)
 				env.expectWrites("before the timeout", nil, nil)
 				env.advance(6 * time.Second)
+
 				evictions := env.writes(env.home)
 				if len(evictions) > 1 {
 					evictions = evictions[:1] // the eviction is repeated until the pod is gone
@@ -70,6 +72,7 @@ func TestPair_NodeTainted(t *testing.T) {
 		env.writes(env.home)
 		env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){EvictedByTaint, func(twin *corev1.Pod) { twin.Spec.NodeName = "worker" }}))
 		env.settle()
+
 		// The fake API server removes the pod at once, so its twin is deleted too.
 		got := env.writes(env.home)
 		if want := []string{"patch pods/status shop/web", "delete pods shop/web"}; !slices.Equal(got, want) {
@@ -111,6 +114,7 @@ func TestPair_PermanentRejection(t *testing.T) {
 					return a.GetSubresource() == "eviction", nil, nil
 				})
 			}
+
 			runPair(t, objs(row.pod), nil, refuses, func(env *testEnv) {
 				if c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil ||
 					!strings.Contains(c.Message, row.message) {
@@ -119,16 +123,19 @@ func TestPair_PermanentRejection(t *testing.T) {
 				if rejected, _ := env.pair.home.RejectedTemplates("far"); len(rejected) > 0 {
 					t.Errorf("template rejected after one refusal, which may be transient: %v", rejected)
 				}
+
 				env.advance(core.RejectedRetryInterval)
 				rejected, _ := env.pair.home.RejectedTemplates("far")
 				if row.wantRejected != (len(rejected) == 1 &&
 					rejected[0] == Template{Namespace: "shop", Label: "pod-template-hash", Value: "abc"}) {
 					t.Errorf("rejected templates: %v", rejected)
 				}
+
 				env.advance(2 * pods.RescheduleTimeout)
 				if evicted != row.wantEvicted {
 					t.Errorf("evicted: %v", evicted)
 				}
+
 				env.advance(pods.RejectionTTL)
 				if rejected, _ := env.pair.home.RejectedTemplates("far"); !row.wantRejected && len(rejected) > 0 {
 					t.Errorf("still rejected: %v", rejected)

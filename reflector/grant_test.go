@@ -57,6 +57,7 @@ func TestPair_RefusedPodTakesNothingAlong(t *testing.T) {
 			for _, o := range atHome[:len(atHome)-1] {
 				o.(metav1.Object).SetNamespace("closed")
 			}
+
 			prepare := func(env *testEnv) {
 				enableTokens(env)
 				env.setState(func(s *State) { s.Namespaces = map[string]string{"closed": "shop-1f2e"} })
@@ -122,12 +123,14 @@ func TestPair_TightenedRule(t *testing.T) {
 				if verdict == residency.Excluded {
 					env.expectPeerWrites("tightened", "delete secrets shop-1f2e/unused")
 				}
+
 				rotated := secretNamed("key")
 				service := webService()
 				rotated.Data["key"] = []byte("2")
 				service.Spec.Ports[0].Port = 81
 				env.update(env.home, "secrets", rotated)
 				env.update(env.home, "services", service)
+
 				for _, o := range objs(secretNamed("new"),
 					LocalPod(withSecrets("new"), func(pod *corev1.Pod) {
 						pod.Name = "new"
@@ -137,10 +140,12 @@ func TestPair_TightenedRule(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				env.advance(31 * time.Minute)
 				env.expectPeerWrites("changes at home", "update services shop-1f2e/web",
 					"update secrets shop-1f2e/"+translate.TokenSecretName(pod.UID))
 				env.expectAccess("changes at home", []string{"shop"}, map[string]bool{"shop": true})
+
 				got := env.pair.Inventory().Namespaces[0]
 				if got.Objects[residency.Pod] != 1 || got.Objects[residency.Token] != 1 || len(got.Violations) == 0 ||
 					got.Violations[0].Message != "not there" {
@@ -159,6 +164,7 @@ func TestPair_DisabledSecret(t *testing.T) {
 		if event := <-env.events.Events; !strings.Contains(event, "secret key") || !strings.Contains(event, "offload=disabled") {
 			t.Errorf("Event: %s", event)
 		}
+
 		env.update(env.home, "secrets", secretNamed("key"))
 		env.settle()
 		env.expectPeerWrites("without the label", "create secrets shop-1f2e/key", "create secrets shop-1f2e/other",
@@ -167,6 +173,7 @@ func TestPair_DisabledSecret(t *testing.T) {
 		env.update(env.home, "secrets", disabled)
 		env.advance(time.Minute)
 		env.expectPeerWrites("labelled while the pod runs")
+
 		want := []residency.Violation{
 			{Kind: residency.Pod, Count: 1, Names: []string{"web"}, Message: residency.DisabledInUse},
 			{Kind: residency.Secret, Count: 1, Names: []string{"key"}, Message: residency.DisabledInUse},
@@ -213,6 +220,7 @@ func TestPair_PodWithoutTenantNamespaceCanBeDeleted(t *testing.T) {
 					s.Lost = row.lost
 				})
 			}
+
 			runPair(t, objs(row.pod), nil, prepare, func(env *testEnv) {
 				env.writes(env.home)
 				env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){deleted}))

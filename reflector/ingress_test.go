@@ -50,6 +50,7 @@ func TestPair_Ingress(t *testing.T) {
 			metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		env.settle()
 		env.expectExactPeerWrites("another certificate",
 			"create secrets shop-1f2e/next-tls", "delete secrets shop-1f2e/web-tls", "update ingresses shop-1f2e/web")
@@ -77,6 +78,7 @@ func TestPair_IngressToExternalName(t *testing.T) {
 			s.NoIngressToNames = true
 		})
 	}
+
 	name := webService()
 	name.Spec = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "db.example.com"}
 	runPair(t, objs(webIngress(""), name), nil, prepare, func(env *testEnv) {
@@ -113,15 +115,18 @@ func TestPair_IngressRefused(t *testing.T) {
 			return true, nil, apierrors.NewForbidden(networkingv1.Resource("ingresses"), "web", fmt.Errorf("host of shop-1f2e/web is ours"))
 		})
 	}
+
 	runPair(t, objs(webIngress("web-tls")), nil, prepare, func(env *testEnv) {
 		env.advance(5 * time.Minute)
 		if n := len(env.writes(env.peer)); n > core.MaxQuickRetries+12 {
 			env.Errorf("%d tries in five minutes", n)
 		}
+
 		var got []string
 		for len(env.events.Events) > 0 {
 			got = append(got, <-env.events.Events)
 		}
+
 		if len(got) != 1 || !cmp.Equal(got[0],
 			`Warning RefusedByProvider ingress web cannot be copied to far: ingresses.networking.k8s.io "web" is forbidden: host of shop/web is ours`) {
 			env.Errorf("Events: %q", got)
@@ -138,12 +143,14 @@ func TestPair_ClosedNamespace(t *testing.T) {
 	ingress.Namespace = closed.Name
 	secret.Namespace = closed.Name
 	service.Namespace = closed.Name
+
 	prepare := func(env *testEnv) {
 		env.setState(func(s *State) {
 			s.Namespaces = map[string]string{"shop": "shop-1f2e", "vault": "vault-1f2e"}
 			s.IngressClass = "tenants"
 		})
 	}
+
 	runPair(t, objs(closed, ingress, secret, service), nil, prepare, func(env *testEnv) {
 		env.advance(time.Hour)
 		env.expectExactPeerWrites("the peer lies")

@@ -22,21 +22,25 @@ func TestMetrics_OnePod(t *testing.T) {
 		twin.Status = ReadyStatus()
 		env.update(env.peer, "pods", twin)
 		env.settle()
+
 		m := env.pair.core.Metrics
 		for step, want := range map[core.StepKind]float64{core.StepCreate: 1, core.StepDeleteTwin: 0, core.StepDeleteLocal: 0} {
 			if got := counterValue(t, m.Steps[step].Done); got != want {
 				t.Errorf("%s was counted %v times, want %v", step, got, want)
 			}
 		}
+
 		if counterValue(t, m.Steps[core.StepSetStatus].Done) < 1 {
 			t.Error("no set status was counted")
 		}
+
 		for name, o := range map[string]prometheus.Observer{"to the peer": m.ToPeer[core.KindPod], "to home": m.ToHome,
 			"until Ready": m.Ready} {
 			if n := sampleCount(t, o); n < 1 {
 				t.Errorf("nothing was timed %s", name)
 			}
 		}
+
 		if env.pair.core.Changes.Len() > 0 || env.pair.pods.StartingPods() > 0 {
 			t.Errorf("%d changes and %d traces are left, want none", env.pair.core.Changes.Len(), env.pair.pods.StartingPods())
 		}
@@ -74,6 +78,7 @@ func TestTrace_FromBoundToReady(t *testing.T) {
 		env.update(env.peer, "pods", twin)
 		env.settle()
 	})
+
 	var names []string
 	ids := map[string]bool{}
 	for _, s := range spans.GetSpans() {
@@ -88,6 +93,7 @@ func TestTrace_FromBoundToReady(t *testing.T) {
 			}
 		}
 	}
+
 	want := []string{"create twin", "schedule at peer", "start containers", "report", "offload pod"}
 	if diff := cmp.Diff(want, names); diff != "" {
 		t.Errorf("spans (-want +got):\n%s", diff)

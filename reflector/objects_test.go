@@ -50,15 +50,18 @@ func TestPair_FallbackName(t *testing.T) {
 		if got := env.twin().Spec.Volumes[0].ConfigMap.Name; got != copied.Name {
 			t.Errorf("the twin reads %s", got)
 		}
+
 		env.writes(env.peer)
 		updated := configMap("shop", "mesh", "home's next")
 		if _, err := env.home.CoreV1().ConfigMaps("shop").Update(t.Context(), updated, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		env.settle()
 		if copied, err = maps.Get(t.Context(), copied.Name, metav1.GetOptions{}); err != nil || copied.Data["data"] != "home's next" {
 			t.Errorf("a change is not copied: %v %v", copied, err)
 		}
+
 		env.remove(env.home, "pods", "shop", "web")
 		env.remove(env.home, "configmaps", "shop", "mesh")
 		env.advance(time.Minute)
@@ -79,6 +82,7 @@ func TestPair_AdmissionChangesAreKept(t *testing.T) {
 			})
 		}
 	}
+
 	local := configMap("shop", "settings", "blue")
 	local.Data["proxy"] = "proxy.home"
 	runPair(t, objs(LocalPod(withConfigMap("settings")), local), nil, admission, func(env *testEnv) {
@@ -89,6 +93,7 @@ func TestPair_AdmissionChangesAreKept(t *testing.T) {
 		if _, err := env.home.CoreV1().ConfigMaps("shop").Update(t.Context(), next, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		env.writes(env.home)
 		env.advance(time.Minute)
 		env.expectWrites("a change at home is copied", nil, []string{"update configmaps shop-1f2e/settings"})
@@ -106,12 +111,14 @@ func TestPair_PodReportsCopyFailure(t *testing.T) {
 			return true, nil, apierrors.NewInternalError(errors.New(`failed calling webhook "policy.example": no endpoints`))
 		})
 	}
+
 	runPair(t, objs(LocalPod(withConfigMap("settings")), configMap("shop", "settings", "blue")), nil, webhook, func(env *testEnv) {
 		env.advance(15 * time.Second)
 		c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)
 		if c == nil || c.Reason != core.ReasonDelayed || !strings.Contains(c.Message, "policy.example") {
 			t.Fatalf("unexpected condition %v", c)
 		}
+
 		recovered.Store(true)
 		env.advance(time.Minute)
 		if env.twin() == nil {
@@ -140,15 +147,18 @@ func TestPair_ExistingCopiesLoseToolAnnotations(t *testing.T) {
 						`":{},"f:argocd.argoproj.io/sync-options":{}}}}`),
 				}}
 			}
+
 			runPair(t, objs(pod, service), objs(twin, copied), nil, func(env *testEnv) {
 				env.advance(time.Hour)
 				if got := slices.Sorted(slices.Values(env.writes(env.peer))); !slices.Equal(got, wantWrites) {
 					env.Errorf("writes: got %q, want %q", got, wantWrites)
 				}
+
 				stored, err := env.peer.CoreV1().Services("shop-1f2e").Get(env.Context(), "web", metav1.GetOptions{})
 				if err != nil {
 					env.Fatal(err)
 				}
+
 				for kind, got := range map[string]map[string]string{"Pod": env.twin().Annotations, "Service": stored.Annotations} {
 					if (got[key] == "") != (manager == core.FieldManager) || got["argocd.argoproj.io/sync-options"] == "" {
 						env.Errorf("annotations of the %s: %v", kind, got)
@@ -170,6 +180,7 @@ func TestPair_OlderProvider(t *testing.T) {
 				fmt.Errorf("User \"consumer\" cannot list resource \"networkpolicies\""))
 		})
 	}
+
 	runPair(t, objs(LocalPod(), policy), nil, prepare, func(env *testEnv) {
 		env.advance(30 * time.Second)
 		created := 0
@@ -178,18 +189,22 @@ func TestPair_OlderProvider(t *testing.T) {
 				created++
 			}
 		}
+
 		if created != 1 {
 			t.Errorf("the twin was created %d times", created)
 		}
+
 		env.advance(10 * time.Minute)
 		if n := len(env.writes(env.peer)); n > 25 {
 			t.Errorf("%d attempts at the policy in ten minutes", n)
 		}
+
 		older.Store(false)
 		env.advance(2 * time.Minute)
 		if got := env.writes(env.peer); len(got) != 1 || got[0] != "create networkpolicies shop-1f2e/closed" {
 			t.Errorf("after the permission was granted: %v", got)
 		}
+
 		env.writes(env.home)
 		env.advance(10 * time.Minute)
 		env.expectWrites("at rest", nil, nil)

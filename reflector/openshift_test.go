@@ -45,6 +45,7 @@ func openShiftHome(rejected ...string) func(*testEnv) {
 			return denied, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web",
 				errors.New("unable to validate against any security context constraint"))
 		}
+
 		env.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			body, err := json.Marshal(a.(clienttesting.CreateAction).GetObject())
 			if err != nil {
@@ -52,6 +53,7 @@ func openShiftHome(rejected ...string) func(*testEnv) {
 			}
 			return admit(body)
 		})
+
 		env.peer.PrependReactor("patch", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			return admit(a.(clienttesting.PatchAction).GetPatch())
 		})

@@ -70,12 +70,15 @@ func (p *Pair) reconcile(ctx context.Context, k core.Key) (time.Duration, error)
 	if !p.home.core.HasSynced() || !p.core.Pods.HasSynced() {
 		return time.Second / 10, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, core.ReconcileTimeout)
 	defer cancel()
+
 	p.core.Changes.BeginReconcile(k)
 	if k.Kind == core.KindPod {
 		return p.pods.Reconcile(ctx, k)
 	}
+
 	switch ns := p.core.Namespace(k.Namespace); {
 	case p.core.IsLoadingPods(k.Namespace):
 		return core.ReloadInterval, nil
@@ -158,20 +161,24 @@ func (p *Pair) Drain(ctx context.Context, force bool) (left int, err error) {
 	if !synced {
 		return 0, fmt.Errorf("drain node %s: the pod cache has not synced yet", p.core.Config.Node)
 	}
+
 	volumes, _ := p.home.Volumes(p.core.Config.Peer)
 	for _, pod := range pods {
 		if !force && (pod.DeletionTimestamp != nil || (len(volumes) > 0 && pod.Labels[v1alpha1.LabelVolumeTransfer] != "")) {
 			continue
 		}
+
 		opts := metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}
 		if force {
 			opts.GracePeriodSeconds = new(int64)
 		}
+
 		err := p.core.Home.Config.Client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, opts)
 		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 			errs = append(errs, fmt.Errorf("delete pod %s/%s: %w", pod.Namespace, pod.Name, err))
 		}
 	}
+
 	if !force && len(pods) == 0 && p.core.IsListing() && !p.core.IsLost() {
 		return 0, fmt.Errorf("drain node %s: the tenant namespaces have not been listed yet", p.core.Config.Node)
 	}

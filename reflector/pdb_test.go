@@ -23,6 +23,7 @@ func TestPair_PodDisruptionBudget(t *testing.T) {
 			Status:     policyv1.PodDisruptionBudgetStatus{DesiredHealthy: desired, CurrentHealthy: current, ExpectedPods: desired + 1},
 		}
 	}
+
 	second := func(pod *corev1.Pod) {
 		pod.Name = "web-2"
 		pod.UID = "local-2"
@@ -36,20 +37,24 @@ func TestPair_PodDisruptionBudget(t *testing.T) {
 			}
 			env.settle()
 		}
+
 		expectMinAvailable := func(what string, want int) {
 			env.Helper()
 			list, err := env.peer.PolicyV1().PodDisruptionBudgets("shop-1f2e").List(t.Context(), metav1.ListOptions{})
 			if err != nil {
 				env.Fatal(err)
 			}
+
 			got := 0
 			for _, b := range list.Items {
 				got += b.Spec.MinAvailable.IntValue()
 			}
+
 			if got != want {
 				env.Errorf("%s: minAvailable is %d, want %d", what, got, want)
 			}
 		}
+
 		expectMinAvailable("the peer honors no budgets", 0)
 		env.setState(func(s *State) { s.Terms = Terms{Budgets: true} })
 		env.settle()

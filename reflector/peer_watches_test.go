@@ -53,9 +53,11 @@ func (w *peerWatches) install(env *testEnv) {
 		} else if _, inner, err = next.React(a); err != nil {
 			return true, nil, err
 		}
+
 		resource := a.GetResource().Resource
 		w.mu.Lock()
 		defer w.mu.Unlock()
+
 		w.open[resource]++
 		w.started++
 		return true, countedWatch{inner, sync.OnceFunc(func() {
@@ -130,6 +132,7 @@ func TestPeerWatches_EmptyNamespacesCostOneListPerKind(t *testing.T) {
 			}
 		})
 	}
+
 	runPair(t, nil, nil, prepare, func(env *testEnv) {
 		env.advance(core.RelistInterval / 2)
 		watches.expect(env, "empty namespaces")
@@ -205,6 +208,7 @@ func TestPeerWatches_StayForAnObjectThatTheyMissed(t *testing.T) {
 			return true, nil, errors.New("connection reset")
 		})
 	}
+
 	runPair(t, objs(webService()), nil, prepare, func(env *testEnv) {
 		env.remove(env.home, "services", "shop", "web")
 		late := &corev1.Service{ObjectMeta: leftoverSecret().ObjectMeta}
@@ -235,6 +239,7 @@ func TestPeerWatches_FailedListIsNotEmpty(t *testing.T) {
 					return !fixed.Load(), nil, row.err
 				})
 			}
+
 			runPair(t, nil, nil, prepare, func(env *testEnv) {
 				env.advance(10 * time.Second)
 				synced := env.pair.core.Namespace("shop").HasSynced()
@@ -242,6 +247,7 @@ func TestPeerWatches_FailedListIsNotEmpty(t *testing.T) {
 				if synced != row.synced || counted != row.synced {
 					t.Errorf("synced %t, has an inventory %t, want %t", synced, counted, row.synced)
 				}
+
 				fixed.Store(true)
 				env.advance(10 * time.Second)
 				if !env.pair.core.Namespace("shop").HasSynced() {
@@ -280,6 +286,7 @@ func TestPeerWatches_TwinDeletedBeforeTheFirstListIsRecreated(t *testing.T) {
 			return failing.Load(), nil, apierrors.NewServiceUnavailable("later")
 		})
 	}
+
 	runPair(t, nil, nil, prepare, func(env *testEnv) {
 		failing.Store(true)
 		env.add(LocalPod())

@@ -33,6 +33,7 @@ func TestPair_PodLifecycle(t *testing.T) {
 		if phase := env.localPod().Status.Phase; phase != corev1.PodRunning {
 			env.Errorf("the local pod is %s, want Running", phase)
 		}
+
 		deadline := metav1.NewTime(time.Now().Add(30 * time.Second))
 		grace := int64(30)
 		env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
@@ -56,6 +57,7 @@ func TestPair_StatusesAreMerged(t *testing.T) {
 			}}))
 			env.advance(10 * time.Millisecond)
 		}
+
 		env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){Running}))
 		env.settle()
 		env.expectWrites("five statuses", []string{"patch pods/status shop/web"}, nil)
@@ -102,12 +104,14 @@ func TestPair_WaitsForCacheSync(t *testing.T) {
 					return unavailable, nil, apierrors.NewServiceUnavailable("away")
 				})
 			}
+
 			runPair(t, objs(ran, fresh), objs(orphan), prepare, func(env *testEnv) {
 				env.advance(time.Minute)
 				env.expectWrites("while "+name+" are not synced", nil, nil)
 				mu.Lock()
 				unavailable = false
 				mu.Unlock()
+
 				env.advance(time.Minute)
 				home := env.writes(env.home)
 				peer := strings.Join(env.writes(env.peer), ", ")
@@ -130,6 +134,7 @@ func TestPair_OrphanIsConfirmedByLiveRead(t *testing.T) {
 			return exists, LocalPod(Running), nil
 		})
 	}
+
 	runPair(t, nil, objs(TwinOf(LocalPod(), Running)), prepare, func(env *testEnv) {
 		env.advance(time.Minute)
 		env.expectWrites("home says that the pod is there", nil, nil)
@@ -149,6 +154,7 @@ func TestPair_MissingTwinIsConfirmedByLiveRead(t *testing.T) {
 			return exists, TwinOf(LocalPod(RestartNever), Running), nil
 		})
 	}
+
 	runPair(t, objs(local), nil, prepare, func(env *testEnv) {
 		env.advance(time.Minute)
 		env.expectWrites("the peer says that the twin is there", nil, nil)
@@ -183,6 +189,7 @@ func TestPair_CreateResponseLost(t *testing.T) {
 			return true, nil, apierrors.NewTimeoutError("the response is lost", 1)
 		})
 	}
+
 	runPair(t, objs(LocalPod()), nil, prepare, func(env *testEnv) {
 		env.advance(time.Minute)
 		for _, write := range env.writes(env.peer) {
@@ -202,15 +209,18 @@ func TestPair_RefusedByProvider(t *testing.T) {
 			return full, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web", fmt.Errorf("exceeded quota: spillway"))
 		})
 	}
+
 	runPair(t, objs(LocalPod()), nil, prepare, func(env *testEnv) {
 		env.advance(5 * time.Minute)
 		if diff := cmp.Diff([]string{"patch pods/status shop/web"}, env.writes(env.home)); diff != "" {
 			env.Errorf("writes at home (-want +got):\n%s", diff)
 		}
+
 		c := env.localPod().Status.Conditions
 		if len(c) != 1 || c[0].Reason != v1alpha1.ReasonTwinRefused || !strings.Contains(c[0].Message, "exceeded quota: spillway") {
 			env.Errorf("conditions: %v", c)
 		}
+
 		full = false
 		env.writes(env.peer)
 		env.advance(core.RejectedRetryInterval + time.Second)
@@ -227,10 +237,12 @@ func TestPair_ForeignPod(t *testing.T) {
 				env.Errorf("unexpected write %s", write)
 			}
 		}
+
 		env.expectWrites("the error is reported", []string{"patch pods/status shop/web"}, nil)
 		if c := env.localPod().Status.Conditions; len(c) != 1 || c[0].Reason != core.ReasonNameTaken {
 			env.Errorf("conditions: %v", c)
 		}
+
 		select {
 		case event := <-env.events.Events:
 			if !strings.Contains(event, core.ReasonNameTaken) {
@@ -254,6 +266,7 @@ func TestPair_LostPeer(t *testing.T) {
 		if has := env.localPod().Spec.Tolerations; has[0].TolerationSeconds != nil || *has[1].TolerationSeconds != v1alpha1.HeldSeconds {
 			env.Errorf("the pod tolerates %v, want the outage indefinitely and then for %d s", has, v1alpha1.HeldSeconds)
 		}
+
 		now := metav1.NewTime(time.Now())
 		grace := int64(30)
 		env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
@@ -280,6 +293,7 @@ func TestPair_InterruptedPodRemoval(t *testing.T) {
 		pod.DeletionTimestamp = &begin
 		pod.DeletionGracePeriodSeconds = &grace
 	}
+
 	runPair(t, objs(LocalPod(Running, halfDeleted)), nil, nil, func(env *testEnv) {
 		env.expectWrites("the removal may be in progress", nil, nil)
 		env.advance(10 * time.Second)
@@ -297,6 +311,7 @@ func TestPair_ReferencesComeFirst(t *testing.T) {
 			LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
 		}}}}
 	})
+
 	runPair(t, objs(user, settings), nil, nil, func(env *testEnv) {
 		env.expectWrites("start", nil, []string{"create configmaps shop-1f2e/settings", "create pods shop-1f2e/web"})
 		green := settings.DeepCopy()
@@ -306,6 +321,7 @@ func TestPair_ReferencesComeFirst(t *testing.T) {
 		env.expectWrites("it changes", nil, []string{"update configmaps shop-1f2e/settings"})
 		env.remove(env.home, "pods", "shop", "web")
 		env.settle()
+
 		got := env.writes(env.peer)
 		if len(got) != 2 || !strings.Contains(strings.Join(got, ","), "delete configmaps shop-1f2e/settings") {
 			env.Errorf("its only user is gone: %v", got)
@@ -339,6 +355,7 @@ func TestPair_RejectedPatchBlocksNoOtherPatch(t *testing.T) {
 			return refused, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web", fmt.Errorf("no such registry here"))
 		})
 	}
+
 	changedImage := func(pod *corev1.Pod) { pod.Spec.Containers[0].Image = "example.org/app:2" }
 	runPair(t, objs(LocalPod(Running)), objs(TwinOf(LocalPod(), Running)), prepare, func(env *testEnv) {
 		env.writes(env.home)
@@ -348,6 +365,7 @@ func TestPair_RejectedPatchBlocksNoOtherPatch(t *testing.T) {
 		if diff := cmp.Diff([]string{"patch pods shop-1f2e/web"}, env.writes(env.peer)); diff != "" {
 			t.Errorf("the image (-want +got):\n%s", diff)
 		}
+
 		env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
 			pod.Spec.EphemeralContainers = []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug", Image: "a"}}}
 		}}))
@@ -355,6 +373,7 @@ func TestPair_RejectedPatchBlocksNoOtherPatch(t *testing.T) {
 		if diff := cmp.Diff([]string{"patch pods/ephemeralcontainers shop-1f2e/web"}, env.writes(env.peer)); diff != "" {
 			t.Errorf("the debug container (-want +got):\n%s", diff)
 		}
+
 		env.advance(2 * time.Minute)
 		images := 0
 		for _, w := range env.writes(env.peer) {
@@ -362,6 +381,7 @@ func TestPair_RejectedPatchBlocksNoOtherPatch(t *testing.T) {
 				images++
 			}
 		}
+
 		if images > 4 {
 			t.Errorf("the image was sent %d times in two minutes", images)
 		}
@@ -374,6 +394,7 @@ func TestPair_QuotaReleased(t *testing.T) {
 		pod.Name = "other"
 		pod.UID = "local-2"
 	})
+
 	prepare := func(env *testEnv) {
 		env.peer.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
 			existing, err := env.peer.Tracker().List(corev1.SchemeGroupVersion.WithResource("pods"),
@@ -385,16 +406,19 @@ func TestPair_QuotaReleased(t *testing.T) {
 				func(pod corev1.Pod) bool { return pod.Status.Phase != corev1.PodSucceeded }) {
 				return false, nil, nil
 			}
+
 			return true, nil, apierrors.NewForbidden(corev1.Resource("pods"), "web",
 				errors.New("exceeded quota: spillway, requested: pods=1, used: pods=1, limited: pods=1"))
 		})
 	}
+
 	runPair(t, objs(LocalPod(), other), nil, prepare, func(env *testEnv) {
 		env.advance(5 * time.Second)
 		first := env.twins()
 		if len(first) != 1 {
 			t.Fatalf("%d pods at a peer that has quota for one", len(first))
 		}
+
 		done := first[0].DeepCopy()
 		done.Status.Phase = corev1.PodSucceeded
 		env.update(env.peer, "pods", done)
@@ -419,6 +443,7 @@ func TestPair_PodsOfDaemonSets(t *testing.T) {
 			if err != nil {
 				env.Fatal(err)
 			}
+
 			ready := translate.Condition(pod.Status.Conditions,
 				corev1.PodReady)
 			offloaded := translate.Condition(pod.Status.Conditions, "spillway.dev/Offloaded")
@@ -432,6 +457,7 @@ func TestPair_PodsOfDaemonSets(t *testing.T) {
 				env.Errorf("%s: it has the address %s, so Services route to it", namespace, pod.Status.PodIP)
 			}
 		}
+
 		env.writes(env.home)
 		env.setState(func(s *State) {
 			s.Lost = true
@@ -446,14 +472,17 @@ func TestPair_PodsOfDaemonSets(t *testing.T) {
 		if left, err := env.pair.Drain(env.Context(), false); left > 0 || err != nil {
 			env.Errorf("un-peering waits for %d pods (%v)", left, err)
 		}
+
 		for _, namespace := range env.pair.Wanted() {
 			if namespace == "kube-system" {
 				env.Error("the peer is asked for a namespace in which nothing will run")
 			}
 		}
+
 		if len(env.events.Events) > 0 {
 			env.Errorf("unexpected Event: %s", <-env.events.Events)
 		}
+
 		deadline := metav1.NewTime(time.Now().Add(30 * time.Second))
 		grace := int64(30)
 		env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {

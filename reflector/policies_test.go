@@ -59,6 +59,7 @@ func honorFieldSelectors(env *testEnv) {
 		if err != nil {
 			return true, nil, err
 		}
+
 		list := &corev1.PodList{}
 		for _, pod := range all.(*corev1.PodList).Items {
 			if matches(&pod, a.(clienttesting.ListAction).GetListRestrictions().Fields) {
@@ -67,6 +68,7 @@ func honorFieldSelectors(env *testEnv) {
 		}
 		return true, list, nil
 	})
+
 	env.home.PrependWatchReactor("pods", func(a clienttesting.Action) (bool, watch.Interface, error) {
 		all, err := env.home.Tracker().Watch(pods, a.GetNamespace())
 		if err != nil {
@@ -86,6 +88,7 @@ func (env *testEnv) allowedPeers() string {
 	if err != nil {
 		env.Fatal(err)
 	}
+
 	var out []string
 	for _, rule := range p.Spec.Ingress {
 		for _, peer := range rule.From {
@@ -100,6 +103,7 @@ func (env *testEnv) allowedPeers() string {
 			}
 		}
 	}
+
 	return strings.Join(out, " ")
 }
 
@@ -134,6 +138,7 @@ func TestPair_NetworkPolicies(t *testing.T) {
 		if n := env.podWatches(); n != 0 {
 			t.Errorf("all pods are watched, %d times", n)
 		}
+
 		env.setPolicy(webPolicy(networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}))
 		env.settle()
 		env.expectWrites("it changes", nil, []string{"update networkpolicies shop-1f2e/web"})
@@ -145,6 +150,7 @@ func TestPair_NetworkPolicies(t *testing.T) {
 		if err := env.home.Tracker().Delete(networkingv1.SchemeGroupVersion.WithResource("networkpolicies"), "shop", "web"); err != nil {
 			t.Fatal(err)
 		}
+
 		env.settle()
 		env.expectWrites("it is deleted", nil, []string{"delete networkpolicies shop-1f2e/web"})
 	})
@@ -159,6 +165,7 @@ func TestPair_NetworkPolicyPodSelector(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	elsewhere := homePod("private", "db", "10.1.9.9", db)
 	here := homePod("shop", "db", "10.1.2.3", db)
 	local := homePod("shop", "far", "10.1.7.7", db) // runs at the peer
@@ -173,18 +180,22 @@ func TestPair_NetworkPolicyPodSelector(t *testing.T) {
 		if diff := cmp.Diff("app=db 100.71.2.3/32", env.allowedPeers()); diff != "" {
 			t.Errorf("at the start (-want +got):\n%s", diff)
 		}
+
 		for i := range 20 {
 			if err := env.home.Tracker().Add(homePod("shop", fmt.Sprintf("db-%d", i), fmt.Sprintf("10.1.3.%d", i), db)); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if err := env.home.Tracker().Add(local); err != nil {
 			t.Fatal(err)
 		}
+
 		env.advance(90 * time.Millisecond)
 		if w := env.writes(env.peer); len(w) != 0 {
 			t.Errorf("written at once: %v", w)
 		}
+
 		env.settle()
 		env.writes(env.home) // of the pod on the virtual node
 		env.expectWrites("twenty pods were added", nil, []string{"update networkpolicies shop-1f2e/web"})
@@ -192,6 +203,7 @@ func TestPair_NetworkPolicyPodSelector(t *testing.T) {
 			strings.Contains(got, "7.7") {
 			t.Errorf("twenty pods were added: %s", got)
 		}
+
 		busy := here.DeepCopy()
 		busy.Status.Message = "busy"
 		env.update(env.home, "pods", busy)
@@ -216,6 +228,7 @@ func TestPair_NetworkPolicyNamespaceSelector(t *testing.T) {
 		if got := env.allowedPeers(); got != "" {
 			t.Errorf("got peers %s, want none", got)
 		}
+
 		blue := tools.DeepCopy()
 		blue.Labels = map[string]string{"team": "blue"}
 		env.update(env.home, "namespaces", blue)
@@ -224,6 +237,7 @@ func TestPair_NetworkPolicyNamespaceSelector(t *testing.T) {
 		if diff := cmp.Diff("10.1.2.3/32", env.allowedPeers()); diff != "" {
 			t.Errorf("a namespace is selected (-want +got):\n%s", diff)
 		}
+
 		env.setState(func(s *State) { s.Namespaces = map[string]string{"shop": "shop-1f2e", "tools": "tools-1f2e"} })
 		env.settle()
 		env.expectWrites("it is at the peer too", nil, []string{"update networkpolicies shop-1f2e/web"})
@@ -258,6 +272,7 @@ func TestPair_IsolatedTwins(t *testing.T) {
 		if got := env.twin().Labels[v1alpha1.LabelIsolated]; got != v1alpha1.IsolatedIngress {
 			t.Errorf("a twin that a policy selects has %s=%q", v1alpha1.LabelIsolated, got)
 		}
+
 		other := webPolicy()
 		other.Spec.PodSelector = *label("app", "db")
 		env.setPolicy(other)
@@ -268,11 +283,13 @@ func TestPair_IsolatedTwins(t *testing.T) {
 		if got, ok := env.twin().Labels[v1alpha1.LabelIsolated]; ok {
 			t.Errorf("the policy selects others, and the twin has %s=%q", v1alpha1.LabelIsolated, got)
 		}
+
 		env.setPolicy(webPolicy())
 		env.advance(time.Minute)
 		if got := env.twin().Labels[v1alpha1.LabelIsolated]; got != v1alpha1.IsolatedIngress {
 			t.Errorf("the policy selects it again, and the twin has %s=%q", v1alpha1.LabelIsolated, got)
 		}
+
 		env.writes(env.peer)
 		env.advance(time.Hour)
 		env.expectWrites("an hour later", nil, nil)
@@ -293,6 +310,7 @@ func TestPair_NetworkPolicySelectsAllPods(t *testing.T) {
 		if err := env.home.Tracker().Add(homePod("shop", "cache", "10.1.2.4", nil)); err != nil {
 			t.Fatal(err)
 		}
+
 		env.setState(func(s *State) { s.OwnPods = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")} })
 		env.advance(time.Hour)
 		env.expectWrites("another pod", nil, nil)

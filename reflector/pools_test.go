@@ -40,6 +40,7 @@ func honorNodeSelector(env *testEnv) {
 		}
 		return true, o, err
 	})
+
 	unfiltered := env.home.WatchReactionChain[0]
 	env.home.PrependWatchReactor("pods", func(a clienttesting.Action) (bool, watch.Interface, error) {
 		node, selected := a.(clienttesting.WatchAction).GetWatchRestrictions().Fields.RequiresExactMatch("spec.nodeName")
@@ -108,23 +109,27 @@ func TestPair_AddPool(t *testing.T) {
 		if _, synced := env.pair.PodsOn(gpuNode); synced {
 			t.Error("an unknown node has synced")
 		}
+
 		env.setState(func(s *State) {
 			s.Terms = Terms{PriorityClass: "first", Nodes: map[string]string{"kind": "cpu"}}
 			s.Pools = map[string]Pool{"far": {Name: "cpu"}, gpuNode: {Name: "gpu", StartsWithin: time.Minute, Terms: nodepool.Terms{
 				PriorityClass: "scale-up", NodeSelector: map[string]string{"gpu": "a100"}, Taints: []string{"nvidia.com/gpu"},
 			}}}
 		})
+
 		env.settle()
 		env.expectWrites("pools added", nil, nil)
 		env.add(LocalPod(onGPUNode))
 		env.advance(time.Hour)
 		env.expectWrites("a pod in the pool", nil, []string{"create pods shop-1f2e/web"})
+
 		twin := env.twin()
 		got := fmt.Sprintln(twin.Labels[v1alpha1.LabelNode], twin.Labels[v1alpha1.LabelPool], twin.Spec.PriorityClassName,
 			twin.Spec.NodeSelector, len(twin.Spec.Tolerations), twin.Spec.Affinity == nil)
 		if want := "far.gpu gpu scale-up map[gpu:a100] 1 true\n"; got != want {
 			t.Errorf("twin has %q, want %q", got, want)
 		}
+
 		all, _ := env.pair.Pods()
 		if on, synced := env.pair.PodsOn(gpuNode); len(all) != 2 || len(on) != 1 || on[0].Name != "web" || !synced {
 			t.Errorf("%d pods, of which %d are on %s; synced: %v", len(all), len(on), gpuNode, synced)
@@ -142,6 +147,7 @@ func TestPair_WaitsForEveryNode(t *testing.T) {
 			return !reachable.Load() && strings.Contains(selector, gpuNode), nil, errors.New("unavailable")
 		})
 	}
+
 	copied := translate.ConfigMap(poolSettings(), translate.Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e"})
 	atHome := objs(LocalPod(onGPUNode, usesSettings, Running), poolSettings())
 	runPair(t, atHome, objs(TwinOf(LocalPod(usesSettings), twinOnGPUNode, Running), copied), prepare, func(env *testEnv) {
@@ -149,6 +155,7 @@ func TestPair_WaitsForEveryNode(t *testing.T) {
 		if _, known := env.pair.Access(); known {
 			t.Error("Access is known")
 		}
+
 		reachable.Store(true)
 		env.advance(time.Minute)
 		if _, known := env.pair.Access(); !known {
@@ -186,6 +193,7 @@ func TestPair_EndpointsInPool(t *testing.T) {
 			Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{"10.101.0.7"}, NodeName: &node}},
 		}
 	}
+
 	runPair(t, objs(slice("first", "far"), slice("second", gpuNode)), nil, withGPUPool(Pool{}), func(env *testEnv) {
 		env.expectPeerWrites("both nodes are in this peer", "create endpointslices shop-1f2e/first", "create endpointslices shop-1f2e/second")
 	})
@@ -253,6 +261,7 @@ func TestPair_DisplacedPodWaitsForGrowth(t *testing.T) {
 	}
 	twin := TwinOf(LocalPod(), twinOnGPUNode, Unschedulable)
 	twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
+
 	runPair(t, objs(LocalPod(onGPUNode, OwnedByReplicaSet)), objs(twin), prepare, func(env *testEnv) {
 		env.advance(5 * time.Minute)
 		if evicted.Load() {
@@ -283,12 +292,14 @@ func TestPair_RejectionByNode(t *testing.T) {
 			NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: required}},
 		},
 	}}
+
 	prepare := func(env *testEnv) {
 		withGPUPool(Pool{})(env)
 		recordEvictions(env)
 		refuseTwins(env, "denied by policy")
 		env.pair.home.Attach(PairConfig{Node: "other", Peer: "east"})
 	}
+
 	runPair(t, objs(local), nil, prepare, func(env *testEnv) {
 		env.advance(core.RejectedRetryInterval)
 		env.expectEvent(v1alpha1.ReasonTwinRefused, gpuNode+": ")
@@ -307,6 +318,7 @@ func TestPair_OfferGrows(t *testing.T) {
 			s.Offers = map[string]corev1.ResourceList{"far": {corev1.ResourceCPU: resource.MustParse(cpus)}}
 		})
 	}
+
 	oneCPU := func(pod *corev1.Pod) {
 		pod.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}
 	}
@@ -314,6 +326,7 @@ func TestPair_OfferGrows(t *testing.T) {
 	for i := range 5 {
 		atHome = append(atHome, LocalPod(podNamed(fmt.Sprint("waiting-", i)), oneCPU))
 	}
+
 	prepare := func(env *testEnv) {
 		offer(env, "2")
 		refuseTwins(env, "exceeded quota: spillway, requested: cpu=1")

@@ -27,6 +27,7 @@ func TestPair_NamespaceRules(t *testing.T) {
 		if got := env.writes(env.peer); len(got) != 2 {
 			t.Errorf("used ConfigMaps and no Services: %v", got)
 		}
+
 		env.rules.change(env, func(r *testRules) { r.none = nil })
 		env.expectWrites("Services again", nil, []string{"create services shop-1f2e/web"})
 	})
@@ -42,6 +43,7 @@ func TestPair_PodRules(t *testing.T) {
 				Tolerations: []corev1.Toleration{{Key: "guests", Operator: corev1.TolerationOpExists}}}
 		})
 		env.expectWrites("allowed", []string{"patch pods/status shop/web"}, []string{"create pods shop-1f2e/web"})
+
 		twin, err := env.peer.CoreV1().Pods("shop-1f2e").Get(t.Context(), "web", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -49,6 +51,7 @@ func TestPair_PodRules(t *testing.T) {
 		if s := twin.Spec; s.NodeSelector["pool"] != "guests" || *s.RuntimeClassName != "gvisor" || len(s.Tolerations) != 1 {
 			t.Errorf("the twin is not patched: %+v", s)
 		}
+
 		env.rules.change(env, func(r *testRules) { r.pod = PodRules{Refusal: "no longer"} })
 		env.advance(time.Hour)
 		env.expectWrites("refused again", nil, nil)

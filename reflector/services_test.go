@@ -50,6 +50,7 @@ func TestPair_Services(t *testing.T) {
 		if err := env.home.DiscoveryV1().EndpointSlices("shop").Delete(t.Context(), "web-abcde", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		env.settle()
 		env.writes(env.home)
 		env.expectWrites("the endpoints are gone", nil, []string{"delete endpointslices shop-1f2e/web-abcde"})
@@ -98,6 +99,7 @@ func TestPair_ServiceAddress(t *testing.T) {
 					return false, nil, nil
 				})
 			}
+
 			runPair(t, objs(local.DeepCopy()), nil, allocator, func(env *testEnv) {
 				env.writes(env.peer)
 				env.advance(time.Minute)
@@ -110,13 +112,16 @@ func TestPair_ServiceAddress(t *testing.T) {
 					t.Errorf("the twin has the address %q and the annotation %q", twin.Spec.ClusterIP,
 						twin.Annotations[v1alpha1.AnnotationOriginAddress])
 				}
+
 				reported := false
 				for len(env.events.Events) > 0 {
 					reported = reported || strings.Contains(<-env.events.Events, objects.ReasonAddressTaken)
 				}
+
 				if reported != row.event {
 					t.Errorf("got an Event: %v", reported)
 				}
+
 				next := local.DeepCopy()
 				next.Name = "next"
 				next.UID = "svc-2"
@@ -125,6 +130,7 @@ func TestPair_ServiceAddress(t *testing.T) {
 				if _, err := env.home.CoreV1().Services("shop").Create(t.Context(), next, metav1.CreateOptions{}); err != nil {
 					t.Fatal(err)
 				}
+
 				env.settle()
 				if got := len(env.writes(env.peer)); got != row.tries {
 					t.Errorf("the next Service takes %d requests, want %d", got, row.tries)
@@ -221,6 +227,7 @@ func TestKeepMarks(t *testing.T) {
 		}
 		return svc
 	}
+
 	for name, row := range map[string]struct {
 		have *corev1.Service
 		uid  string
@@ -251,6 +258,7 @@ func TestExternalEndpoints_OffloadedCustomEndpoints(t *testing.T) {
 		slice.Labels[discoveryv1.LabelManagedBy] = "operator.example.org"
 		return slice
 	}
+
 	runPair(t, objs(
 		webSlice("far", "100.64.0.1"), custom("offloaded", "shop", "far", "100.64.0.2"),
 		custom("at-home", "shop", "home-1", "10.1.0.3"), custom("closed", "private", "far", "100.64.0.4"),

@@ -48,6 +48,7 @@ func TestPair_TakeBack(t *testing.T) {
 		if kept, _ := env.pair.home.RejectedTemplates("far"); len(kept) != 1 {
 			t.Errorf("kept off the node: %v", kept)
 		}
+
 		env.advance(5 * time.Second)
 		env.expectWrites("then the pod", []string{"patch pods shop/web", "delete pods shop/web"}, nil)
 		env.expectEvent("TakenBack", "home has capacity")
@@ -55,6 +56,7 @@ func TestPair_TakeBack(t *testing.T) {
 		if kept, _ := env.pair.home.RejectedTemplates("far"); len(kept) != 1 {
 			t.Errorf("kept off the node after another twin was created: %v", kept)
 		}
+
 		env.advance(pods.TakeBackTTL)
 		if kept, _ := env.pair.home.RejectedTemplates("far"); len(kept) != 0 {
 			t.Errorf("still kept off the node: %v", kept)
@@ -90,6 +92,7 @@ func TestPair_TakeBackLosesRace(t *testing.T) {
 			return read != nil && *read != scheduled.ResourceVersion, nil, apierrors.NewConflict(corev1.Resource("pods"), "web", nil)
 		})
 	}
+
 	runPair(t, objs(local), objs(twin), prepare, func(env *testEnv) {
 		env.requestTakeBack()
 		env.advance(time.Minute)
@@ -127,6 +130,7 @@ func TestPair_UnschedulableSince(t *testing.T) {
 		changed.Status.Conditions[0].LastTransitionTime = metav1.Now()
 		env.update(env.peer, "pods", changed)
 		env.settle()
+
 		c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)
 		if c == nil || c.Message != "0/7 nodes" || !c.LastTransitionTime.Time.Equal(start) {
 			t.Errorf("condition %v, want it since %s", c, start)

@@ -58,6 +58,7 @@ func runPair(t *testing.T, atHome, atPeer []runtime.Object, prepare func(*testEn
 			o.SetUID(types.UID(fmt.Sprintf("made-%d", created)))
 			return false, nil, nil
 		})
+
 		home := NewHome(HomeConfig{
 			Client: env.home, Origin: "consumer-1", VolumeNamespace: "spillway-system", Events: env.events, Log: zaptest.NewLogger(t),
 			Rules: &env.rules,
@@ -67,12 +68,14 @@ func runPair(t *testing.T, atHome, atPeer []runtime.Object, prepare func(*testEn
 		if prepare != nil {
 			prepare(env)
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { home.Run(ctx) })
 		running.Go(func() { env.pair.Run(ctx) })
 		defer running.Wait()
 		defer cancel()
+
 		env.settle()
 		test(env)
 	})
@@ -96,6 +99,7 @@ func (env *testEnv) writes(server *fake.Clientset) []string {
 		case "get", "list", "watch":
 			continue
 		}
+
 		name := ""
 		switch a := a.(type) {
 		case clienttesting.CreateAction:
@@ -105,12 +109,14 @@ func (env *testEnv) writes(server *fake.Clientset) []string {
 		case clienttesting.DeleteAction:
 			name = a.GetName()
 		}
+
 		resource := a.GetResource().Resource
 		if a.GetSubresource() != "" {
 			resource += "/" + a.GetSubresource()
 		}
 		out = append(out, fmt.Sprintf("%s %s %s/%s", a.GetVerb(), resource, a.GetNamespace(), name))
 	}
+
 	env.actionsSeen[server] = len(all)
 	return out
 }
@@ -257,8 +263,10 @@ func (r *testRules) Pod(ns *corev1.Namespace, _ *corev1.Pod, node string) PodRul
 	if node == r.closedNode {
 		refusal = "no policy selects " + node
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	rules := r.pod
 	if refusal != "" {
 		rules.Refusal = refusal

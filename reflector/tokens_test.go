@@ -34,6 +34,7 @@ func podWithToken() (local *corev1.Pod, atHome []runtime.Object, prepare func(*t
 				Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}}},
 			}}}}
 	})
+
 	roots := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: objects.RootCAConfigMap, Namespace: "shop"},
 		Data: map[string]string{"ca.crt": "PEM"}}
 	return local, objs(local, roots), func(env *testEnv) {
@@ -93,13 +94,16 @@ func (env *testEnv) expectTokenSecrets(uids ...types.UID) {
 	if err != nil {
 		env.Fatal(err)
 	}
+
 	var got, want []string
 	for _, s := range list.Items {
 		got = append(got, s.Name)
 	}
+
 	for _, uid := range uids {
 		want = append(want, translate.TokenSecretName(uid))
 	}
+
 	if !slices.Equal(got, want) {
 		env.Errorf("Secrets in the peer: got %v, want %v", got, want)
 	}
@@ -130,6 +134,7 @@ func TestPair_TokenCleanup(t *testing.T) {
 				}
 				atPeer = append(atPeer, s)
 			}
+
 			prepare := func(env *testEnv) {
 				enableTokens(env)
 				next := row.firstError
@@ -139,6 +144,7 @@ func TestPair_TokenCleanup(t *testing.T) {
 					return err != nil, nil, err
 				})
 			}
+
 			runPair(t, atHome, atPeer, prepare, func(env *testEnv) {
 				env.advance(time.Minute)
 				batches := 0
@@ -150,6 +156,7 @@ func TestPair_TokenCleanup(t *testing.T) {
 						deleted.Insert(w)
 					}
 				}
+
 				if batches != row.wantBatches || deleted.Len() != row.wantOne {
 					t.Errorf("got %d batches and %d single deletes, want %d and %d", batches, deleted.Len(), row.wantBatches, row.wantOne)
 				}

@@ -215,6 +215,7 @@ func TestPair_NewPVCDoesNotGetRetainedData(t *testing.T) {
 		if got := core.OriginUID(env.twinPVC("data")); got != "c1" {
 			t.Errorf("the retained twin now belongs to %s", got)
 		}
+
 		env.writes(env.peer)
 		env.advance(time.Hour)
 		if writes := env.writes(env.peer); writes != nil {
@@ -262,6 +263,7 @@ func TestPair_PodWaitsForTheRecord(t *testing.T) {
 			return true, nil, apierrors.NewServiceUnavailable("down")
 		})
 	}
+
 	runPair(t, objs(PendingPVC("far"), VolumeClass(nil), NewNode("far", "west"), podWithPVC("data")), nil, prepare, func(env *testEnv) {
 		env.bind()
 		env.advance(time.Minute)
@@ -294,6 +296,7 @@ func TestPair_VolumesOfEarlierReleases(t *testing.T) {
 			env.expectTwinMounts("data")
 		})
 	})
+
 	t.Run("without a twin", func(t *testing.T) {
 		pvc, pv, _ := unrecordedVolume()
 		runPair(t, objs(pvc, pv, podWithPVC("data")), nil, nil, func(env *testEnv) {
@@ -301,6 +304,7 @@ func TestPair_VolumesOfEarlierReleases(t *testing.T) {
 			env.expectNoPVCCreated()
 		})
 	})
+
 	t.Run("retained, without a claimRef", func(t *testing.T) {
 		_, pv, twin := unrecordedVolume()
 		pv.Spec.ClaimRef = nil
@@ -312,12 +316,14 @@ func TestPair_VolumesOfEarlierReleases(t *testing.T) {
 			env.expectTwinMounts("data")
 		})
 	})
+
 	t.Run("given a second twin, which pods have used since", func(t *testing.T) {
 		pvc, pv, first := unrecordedVolume()
 		pvc.Name = "other"
 		pvc.UID = "c2"
 		pv.Spec.ClaimRef.Name = "other"
 		pv.Spec.ClaimRef.UID = "c2"
+
 		second := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: tenantNamespace})
 		second.Spec.VolumeName = "disk-2"
 		runPair(t, objs(pv, pvc), objs(first, second), nil, func(env *testEnv) {
@@ -325,12 +331,14 @@ func TestPair_VolumesOfEarlierReleases(t *testing.T) {
 			env.expectTwinMounts("other")
 		})
 	})
+
 	t.Run("given a second twin in a namespace that syncs late", func(t *testing.T) {
 		pvc, pv, first := unrecordedVolume()
 		pvc.Namespace = "blog"
 		pvc.UID = "c2"
 		pv.Spec.ClaimRef.Namespace = "blog"
 		pv.Spec.ClaimRef.UID = "c2"
+
 		second := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: "blog-1f2e"})
 		second.Spec.VolumeName = "disk-2"
 		blog := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog", Labels: map[string]string{"leave": "yes"}}}
@@ -341,6 +349,7 @@ func TestPair_VolumesOfEarlierReleases(t *testing.T) {
 				return a.GetNamespace() == "blog-1f2e" && time.Now().Before(available), nil, apierrors.NewServiceUnavailable("starting")
 			})
 		}
+
 		runPair(t, objs(pv, pvc, blog), objs(first, second), prepare, func(env *testEnv) {
 			env.advance(time.Minute)
 			if got := env.pv(pv.Name); got.Annotations[v1alpha1.AnnotationTwinState] != "Created" ||
@@ -452,6 +461,7 @@ func TestPair_PVCOwnedByPod(t *testing.T) {
 		pvc.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: "driver", UID: "d1", Controller: new(true)}}
 		return pvc
 	}
+
 	driver := func() *corev1.Pod {
 		return LocalPod(func(pod *corev1.Pod) {
 			pod.Name = "driver"
@@ -461,6 +471,7 @@ func TestPair_PVCOwnedByPod(t *testing.T) {
 			}}}}
 		})
 	}
+
 	for name, twin := range map[string]bool{"exec-1-pvc-0": true, "driver-exec-1": true, "driver-scratch": false} {
 		t.Run(name, func(t *testing.T) {
 			runPair(t, objs(owned(name), driver(), podWithPVC(name), VolumeClass(nil), NewNode("far", "west")), nil,
@@ -508,15 +519,18 @@ func TestPair_RemoteClassCanBeCorrected(t *testing.T) {
 				if row.bound {
 					env.provisionTwin("data", "disks.example.com")
 				}
+
 				before := env.twinPVC("data").UID
 				pvc := env.pvc("data")
 				pvc.Annotations[v1alpha1.KeyRemoteClass] = row.class
 				env.update(env.home, pvcResource, pvc)
 				env.advance(time.Minute)
+
 				twin := env.twinPVC("data")
 				if got := ptr.Deref(twin.Spec.StorageClassName, ""); got != row.want || (twin.UID == before) != row.bound {
 					t.Errorf("the twin has class %q and UID %s (before: %s), want class %q", got, twin.UID, before, row.want)
 				}
+
 				env.add(podWithPVC("data"))
 				env.expectTwinMounts("data")
 			})
@@ -534,6 +548,7 @@ func TestPair_RestoredTwinIsNotReplaced(t *testing.T) {
 			metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		env.settle()
 		restored.UID = "restored"
 		restored.Spec.VolumeName = ""
@@ -541,6 +556,7 @@ func TestPair_RestoredTwinIsNotReplaced(t *testing.T) {
 		if err := env.peer.Tracker().Add(restored); err != nil {
 			t.Fatal(err)
 		}
+
 		env.advance(time.Minute)
 		if got := env.twinPVC("data").UID; got != restored.UID {
 			t.Errorf("the restored twin was replaced by %s", got)
@@ -561,16 +577,19 @@ func TestPair_PVCEventsAndConditionsAreForwarded(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		twin.Status.Conditions = []corev1.PersistentVolumeClaimCondition{
 			{Type: corev1.PersistentVolumeClaimFileSystemResizePending, Status: corev1.ConditionTrue},
 			{Type: "Unused", Status: corev1.ConditionTrue},
 		}
 		env.update(env.peer, pvcResource, twin)
 		env.advance(time.Minute)
+
 		events, err := env.home.CoreV1().Events("shop").List(t.Context(), metav1.ListOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		want := corev1.ObjectReference{APIVersion: "v1", Kind: core.PVCKind, Namespace: "shop", Name: "data", UID: "c1"}
 		if len(events.Items) != 1 || events.Items[0].Message != "current shop/data" || events.Items[0].InvolvedObject != want {
 			t.Errorf("Events at home: %+v", events.Items)
@@ -578,6 +597,7 @@ func TestPair_PVCEventsAndConditionsAreForwarded(t *testing.T) {
 		if got := env.pvc("data").Status.Conditions; len(got) != 1 || got[0].Type != corev1.PersistentVolumeClaimFileSystemResizePending {
 			t.Errorf("conditions at home: %+v", got)
 		}
+
 		twin.Status.Conditions = nil
 		env.update(env.peer, pvcResource, twin)
 		env.settle()
@@ -619,6 +639,7 @@ func TestPair_UnboundBackingPVC(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				row.change(env, backing)
 				env.advance(time.Minute)
 				env.expectDistinctWrites(name, row.want, nil)

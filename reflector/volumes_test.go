@@ -42,12 +42,14 @@ func (env *testEnv) bind() {
 	if err != nil {
 		env.Fatal(err)
 	}
+
 	pv.Status.Phase = corev1.VolumeBound
 	env.update(env.home, "persistentvolumes", pv)
 	pvc, err := env.home.CoreV1().PersistentVolumeClaims("shop").Get(env.Context(), "data", metav1.GetOptions{})
 	if err != nil {
 		env.Fatal(err)
 	}
+
 	pvc.Spec.VolumeName = pv.Name
 	pvc.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: pv.Spec.Capacity}
 	env.update(env.home, "persistentvolumeclaims", pvc)
@@ -83,24 +85,29 @@ func TestPair_Volumes(t *testing.T) {
 	pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
 	}}}
+
 	runPair(t, objs(PendingPVC("far"), VolumeClass(nil), NewNode("far", "west"), pod), nil, nil, func(env *testEnv) {
 		env.expectWrites("the scheduler has chosen; the pod waits", []string{createVolume}, nil)
 		env.bind()
 		env.expectDistinctWrites("bound", []string{recordVolume}, []string{createTwinPVC, "create pods shop-1f2e/" + pod.Name})
 		env.advance(time.Hour)
 		env.expectWrites("an hour later", nil, nil)
+
 		pvc, err := env.home.CoreV1().PersistentVolumeClaims("shop").Get(t.Context(), "data", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		pvc.Spec.Resources.Requests = Gigabytes(2)
 		env.update(env.home, "persistentvolumeclaims", pvc)
 		env.settle()
 		env.expectWrites("more is asked for", nil, []string{"update persistentvolumeclaims shop-1f2e/data"})
+
 		twin, err := env.peer.CoreV1().PersistentVolumeClaims("shop-1f2e").Get(t.Context(), "data", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		twin.Status.Capacity = Gigabytes(2)
 		env.update(env.peer, "persistentvolumeclaims", twin)
 		env.settle()
@@ -138,11 +145,13 @@ func TestPair_VolumesAreDeleted(t *testing.T) {
 					})
 					env.settle()
 				}
+
 				env.expectDistinctWrites("deleted at home", row.home, row.peer)
 				if diff := cmp.Diff(row.home == nil,
 					len(env.pair.Wanted()) == 1 && len(env.pair.home.volumes.InPeer("west")) == 1); diff != "" {
 					t.Errorf("the volume is kept (-want +got):\n%s", diff)
 				}
+
 				env.advance(time.Hour)
 				env.expectWrites("an hour later", nil, nil)
 			})
@@ -162,12 +171,14 @@ func TestPair_PeerGone(t *testing.T) {
 		if names, known := env.pair.home.Volumes("west"); !known || len(names) != 1 || names[0] != "shop/data" {
 			t.Errorf("volumes at the peer: %v %v", names, known)
 		}
+
 		for range 2 {
 			if done, err := env.pair.home.DropVolumes(t.Context(), "west"); done || err != nil {
 				t.Errorf("dropped: %v %v", done, err)
 			}
 			env.settle()
 		}
+
 		if done, err := env.pair.home.DropVolumes(t.Context(), "west"); !done || err != nil {
 			t.Errorf("dropped: %v %v", done, err)
 		}
@@ -182,6 +193,7 @@ func TestPair_VolumesAfterRestart(t *testing.T) {
 	pv.Status.Phase = corev1.VolumeBound
 	pvc.Spec.VolumeName = pv.Name
 	pvc.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: Gigabytes(1)}
+
 	twin := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e"})
 	twin.UID = "t1"
 	maps.Copy(pv.Annotations, map[string]string{
@@ -192,8 +204,10 @@ func TestPair_VolumesAfterRestart(t *testing.T) {
 		env.advance(time.Hour)
 		env.expectWrites("an hour after the start", nil, nil)
 	})
+
 	released := pv.DeepCopy()
 	released.Status.Phase = corev1.VolumeReleased
+
 	// the fake servers lose changes between a list and its watch
 	lost := func(env *testEnv) {
 		env.setState(func(s *State) {
@@ -201,6 +215,7 @@ func TestPair_VolumesAfterRestart(t *testing.T) {
 			s.Since = time.Now()
 		})
 	}
+
 	runPair(t, objs(released), objs(twin.DeepCopy()), lost, func(env *testEnv) {
 		env.setState(func(s *State) {
 			s.Lost = false
@@ -209,6 +224,7 @@ func TestPair_VolumesAfterRestart(t *testing.T) {
 		env.advance(time.Hour)
 		env.expectDistinctWrites("released meanwhile", []string{removeFinalizer, deleteVolume}, []string{deleteTwinPVC})
 	})
+
 	deleted := released.DeepCopy()
 	now := metav1.Now()
 	deleted.DeletionTimestamp = &now
@@ -256,6 +272,7 @@ func TestPair_VolumeAtHome(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		backing.Spec.VolumeName = source.Name
 		backing.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound,
 			Capacity: Gigabytes(1)}

@@ -40,6 +40,7 @@ func (env *testEnv) addAlias(of, name string, pvc *corev1.PersistentVolumeClaim)
 	} else {
 		pv.Annotations[v1alpha1.AnnotationTransferredBy] = "t"
 	}
+
 	env.add(pv, pvc)
 	env.bindPVC(pvc, name)
 }
@@ -263,6 +264,7 @@ func TestPair_MarksAVolumeAsUsedBeforeItsTwin(t *testing.T) {
 				until := time.Now().Add(time.Minute)
 				pv.Annotations[v1alpha1.AnnotationUnused] = "true"
 				env.update(env.home, pvResource, pv)
+
 				env.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 					create := a.(clienttesting.CreateActionImpl)
 					if len(create.CreateOptions.DryRun) == 0 && time.Now().Before(until) {
@@ -270,6 +272,7 @@ func TestPair_MarksAVolumeAsUsedBeforeItsTwin(t *testing.T) {
 					}
 					return len(create.CreateOptions.DryRun) > 0, create.Object, nil
 				})
+
 				refuses(env).PrependReactor("*", "*", func(a clienttesting.Action) (bool, runtime.Object, error) {
 					return time.Now().Before(until) && (a.Matches("create", "pods") || a.Matches("patch", pvResource)), nil, errors.New("no")
 				})
@@ -278,6 +281,7 @@ func TestPair_MarksAVolumeAsUsedBeforeItsTwin(t *testing.T) {
 				if env.pv("disk").Annotations[v1alpha1.AnnotationUnused] == "" {
 					t.Error("the volume counts as used")
 				}
+
 				env.advance(time.Hour)
 				env.expectTwinMounts("target")
 				if env.pv("disk").Annotations[v1alpha1.AnnotationUnused] != "" {
@@ -298,6 +302,7 @@ func TestPair_TransferredVolumeWithBackingPVC(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		backing.Spec.VolumeName = disk.Name
 		backing.Status.Phase = corev1.ClaimBound
 		env.update(env.home, pvcResource, backing)
@@ -308,6 +313,7 @@ func TestPair_TransferredVolumeWithBackingPVC(t *testing.T) {
 		if slices.Contains(env.writes(env.home), deleteBacking) {
 			t.Error("the backing PVC is deleted with the target")
 		}
+
 		env.releaseVolume("disk", corev1.PersistentVolumeReclaimDelete)
 		if !slices.Contains(env.writes(env.home), deleteBacking) {
 			t.Error("the backing PVC is not deleted with the user's PVC")

@@ -32,22 +32,26 @@ func TestWatchesAtHome(t *testing.T) {
 				&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "settings", Namespace: name}})
 			mapping[name] = name + "-1f2e"
 		}
+
 		server := informertest.NewClientset(objects...)
 		home := NewHome(HomeConfig{
 			Client: server, Origin: "consumer-1", Events: record.NewFakeRecorder(1),
 			Rules: &testRules{all: map[string]bool{"configmap": true}},
 			Log:   zaptest.NewLogger(t),
 		})
+
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()
 		defer cancel()
+
 		running.Go(func() { home.Run(ctx) })
 		for i := range peers {
 			pair := home.Attach(PairConfig{Node: fmt.Sprintf("far-%d", i), Remote: informertest.NewClientset()})
 			pair.Set(State{Namespaces: mapping})
 			running.Go(func() { pair.Run(ctx) })
 		}
+
 		synctest.Wait()
 		watches := map[string]int{}
 		for _, a := range server.Actions() {
@@ -55,6 +59,7 @@ func TestWatchesAtHome(t *testing.T) {
 				watches[a.GetResource().Resource]++
 			}
 		}
+
 		for resource, n := range watches {
 			want := 1
 			if resource == "pods" {

@@ -35,6 +35,7 @@ func apply(c Change) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", c, err)
 	}
+
 	return nil
 }
 
@@ -140,6 +141,7 @@ func applyAddress(a Address, add bool) error {
 	if err != nil {
 		return err
 	}
+
 	address := &netlink.Addr{IPNet: toIPNet(a.Addr), Flags: unix.IFA_F_NODAD}
 	if a.Addr == placeholderAddr() {
 		address.Scope = int(netlink.SCOPE_LINK)
@@ -159,6 +161,7 @@ func applyNeighbor(n Neighbor, add bool) error {
 	if err != nil {
 		return err
 	}
+
 	entry := &netlink.Neigh{
 		LinkIndex: link.Attrs().Index, Family: unix.AF_BRIDGE, State: unix.NUD_PERMANENT, Flags: netlink.NTF_SELF,
 		IP: n.Node.AsSlice(), HardwareAddr: parseMAC(n.MAC),
@@ -173,6 +176,7 @@ func applyNeighbor(n Neighbor, add bool) error {
 	if err := netlink.NeighSet(entry); err != nil {
 		return err
 	}
+
 	return netlink.NeighSet(neighbor)
 }
 
@@ -193,6 +197,7 @@ func applyRoute(r Route, add bool) error {
 	} else if add {
 		return err
 	}
+
 	if r.Via.IsValid() {
 		route.Gw = r.Via.AsSlice()
 		route.SetFlag(netlink.FLAG_ONLINK)
@@ -203,6 +208,7 @@ func applyRoute(r Route, add bool) error {
 	if add {
 		return netlink.RouteReplace(route)
 	}
+
 	return netlink.RouteDel(route)
 }
 
@@ -212,6 +218,7 @@ func applyRule(r Rule, add bool) error {
 	if r.IPv6 {
 		rule.Family = netlink.FAMILY_V6
 	}
+
 	rule.Priority = r.Priority
 	rule.Table = r.Table
 	rule.IifName = r.From
@@ -223,5 +230,6 @@ func applyRule(r Rule, add bool) error {
 	if add {
 		return netlink.RuleAdd(rule)
 	}
+
 	return netlink.RuleDel(rule)
 }

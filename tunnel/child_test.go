@@ -51,6 +51,7 @@ func nodeMain() int {
 	if err := syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""); err != nil {
 		return fail(err)
 	}
+
 	log, err := zap.NewDevelopment(zap.IncreaseLevel(zap.WarnLevel), zap.AddStacktrace(zap.ErrorLevel))
 	if err != nil {
 		return fail(err)
@@ -58,10 +59,12 @@ func nodeMain() int {
 	if err := serveTCP(); err != nil { // stands in for an API server in some tests
 		return fail(err)
 	}
+
 	engine, stop, err := runEngine(log)
 	if err != nil {
 		return fail(err)
 	}
+
 	var legacy legacyAgent
 	in := bufio.NewReader(os.Stdin)
 	for {
@@ -70,6 +73,7 @@ func nodeMain() int {
 			stop()
 			return 0
 		}
+
 		if target, is := strings.CutPrefix(strings.TrimSpace(line), "ping "); is {
 			got, err := probeRequest{"icmp", netip.AddrPortFrom(netip.MustParseAddr(target), 0), 10, false}.do()
 			if err != nil {
@@ -78,10 +82,12 @@ func nodeMain() int {
 			writeReply(got)
 			continue
 		}
+
 		if step, is := strings.CutPrefix(line, "upgrade "); is {
 			writeReply(fmt.Sprint(legacy.handle(step, log)))
 			continue
 		}
+
 		line = strings.TrimSpace(line)
 		switch line {
 		case "report":
@@ -110,6 +116,7 @@ func nodeMain() int {
 			if _, err := next.sync(engine.planned.Packets); err != nil {
 				return fail(err)
 			}
+
 			for _, c := range next.stale.changes {
 				if !c.untranslatedOnly {
 					next.stale.cidrs = append(next.stale.cidrs, c.remote)
@@ -178,6 +185,7 @@ func waitForApplied(engine *Engine) string {
 		applied := engine.topo == engine.status.applied
 		err := engine.status.err
 		engine.mu.Unlock()
+
 		if applied {
 			return ""
 		}
@@ -217,10 +225,12 @@ func podMain() int {
 			return fail(err)
 		}
 	}
+
 	idle, err := listenIdle()
 	if err != nil {
 		return fail(err)
 	}
+
 	fmt.Println("ready")
 	in := json.NewDecoder(os.Stdin)
 	streams := echoStreams{}
@@ -237,6 +247,7 @@ func podMain() int {
 			writeReply(fmt.Sprint(idle.do(step, c.To)))
 			continue
 		}
+
 		source, err := c.do()
 		if err != nil {
 			source = "error: " + err.Error()
@@ -255,6 +266,7 @@ func serveTCP() error {
 	if err != nil {
 		return err
 	}
+
 	go func() {
 		for {
 			c, err := l.Accept()
@@ -276,6 +288,7 @@ func serveUDP() error {
 	if err != nil {
 		return err
 	}
+
 	go func() {
 		buf := make([]byte, 65536)
 		for {
@@ -294,6 +307,7 @@ func (c probeRequest) do() (string, error) {
 	if c.Proto == "icmp" {
 		return c.ping()
 	}
+
 	timeout := callTimeout
 	tries := 1
 	switch {
@@ -303,11 +317,13 @@ func (c probeRequest) do() (string, error) {
 		tries = 20
 		timeout /= time.Duration(tries)
 	}
+
 	conn, err := net.DialTimeout(c.Proto, c.To.String(), timeout)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
+
 	payload := []byte(strings.Repeat("x", c.Size))
 	// UDP is retried with a short timeout: the first large datagram may be lost to path MTU discovery.
 	for range tries {
@@ -315,6 +331,7 @@ func (c probeRequest) do() (string, error) {
 		if _, err = conn.Write(payload); err != nil {
 			continue
 		}
+
 		reader := bufio.NewReaderSize(conn, 65536)
 		var source string
 		if source, err = reader.ReadString('\n'); err == nil {
@@ -323,6 +340,7 @@ func (c probeRequest) do() (string, error) {
 			}
 		}
 	}
+
 	return "", err
 }
 
@@ -336,25 +354,30 @@ func (c probeRequest) ping() (string, error) {
 		proto = 58
 		kind = ipv6.ICMPTypeEchoRequest
 	}
+
 	conn, err := icmp.ListenPacket(network, "")
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
+
 	m := icmp.Message{Type: kind, Body: &icmp.Echo{ID: os.Getpid() & 0xffff, Seq: 1, Data: make([]byte, c.Size)}}
 	data, err := m.Marshal(nil)
 	if err != nil {
 		return "", err
 	}
+
 	const interval = 500 * time.Millisecond
 	tries := int(callTimeout / interval)
 	if c.NoRetry {
 		tries = 1
 	}
+
 	for range tries {
 		if _, err = conn.WriteTo(data, &net.IPAddr{IP: c.To.Addr().AsSlice()}); err != nil {
 			continue
 		}
+
 		_ = conn.SetReadDeadline(time.Now().Add(interval))
 		buf := make([]byte, 65536)
 		for {
@@ -363,6 +386,7 @@ func (c probeRequest) ping() (string, error) {
 			if n, from, err = conn.ReadFrom(buf); err != nil {
 				break
 			}
+
 			got, parseErr := icmp.ParseMessage(proto, buf[:n])
 			if parseErr == nil && from.String() == c.To.Addr().String() &&
 				(got.Type == ipv4.ICMPTypeEchoReply || got.Type == ipv6.ICMPTypeEchoReply) {
@@ -370,5 +394,6 @@ func (c probeRequest) ping() (string, error) {
 			}
 		}
 	}
+
 	return "", err
 }

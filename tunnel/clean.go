@@ -22,9 +22,11 @@ func Clean(context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, c := range Diff(have, Config{}) {
 		errs = append(errs, apply(c))
 	}
+
 	errs = append(errs, removeTable())
 	// Conntrack goes last: while the routes and the table exist, any packet recreates its entry.
 	errs = append(errs, deleteStaleFlows(staleFlows{cidrs: peerCIDRs(have.Routes)}))
@@ -49,6 +51,7 @@ func removeDeviceState(deviceName func(slot int) string) error {
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	for slot := range MaxSlots {
 		table := &nftables.Table{Name: device.CountingTable(deviceName(slot)), Family: nftables.TableFamilyINet}
@@ -56,6 +59,7 @@ func removeDeviceState(deviceName func(slot int) string) error {
 		conn.DelTable(table)
 		errs = append(errs, device.RemoveSocket(deviceName(slot)))
 	}
+
 	if err := conn.Flush(); err != nil {
 		errs = append(errs, fmt.Errorf("remove the nftables tables of WireGuard devices: %w", err))
 	}

@@ -182,10 +182,12 @@ func (r Route) String() string {
 	if r.Blackhole {
 		return fmt.Sprintf("ip route add blackhole %s table %d metric %d proto %d", r.Dst, r.Table, r.Metric, routeProtocol)
 	}
+
 	text := fmt.Sprintf("ip route add %s", r.Dst)
 	if r.Via.IsValid() {
 		text += fmt.Sprintf(" via %s", r.Via)
 	}
+
 	text += " dev " + r.Link
 	if r.Via.IsValid() {
 		text += " onlink"
@@ -198,6 +200,7 @@ func (r Route) String() string {
 	} else if r.MTU > 0 {
 		text += fmt.Sprintf(" mtu %d", r.MTU)
 	}
+
 	return text + fmt.Sprintf(" table %d metric %d proto %d", r.Table, r.Metric, routeProtocol)
 }
 
@@ -212,5 +215,6 @@ func (r Rule) String() string {
 	if r.Mark != 0 {
 		text += fmt.Sprintf(" fwmark %#x/%#x", r.Mark, markMask)
 	}
+
 	return text + fmt.Sprintf(" lookup %d priority %d", r.Table, r.Priority)
 }

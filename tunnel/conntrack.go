@@ -72,10 +72,12 @@ func staleFlowsBetween(before, after Packets) staleFlows {
 	rules := natRulesOf(after.Peers)
 	gained := slices.ContainsFunc(after.Devices, func(d string) bool { return !slices.Contains(before.Devices, d) })
 	lost := len(after.Devices) < len(before.Devices)
+
 	slots := map[string]int{}
 	for _, p := range before.Peers {
 		slots[p.Name] = p.Slots
 	}
+
 	out := staleFlows{cidrs: revokedNetworks(before.Peers, after.Peers)}
 	for _, p := range after.Peers {
 		for _, remote := range p.Remote {
@@ -89,6 +91,7 @@ func staleFlowsBetween(before, after Packets) staleFlows {
 				final := lost || slices.ContainsFunc(p.Shortcuts, func(s Shortcut) bool { return s.As == remote })
 				out.changes = append(out.changes, natChange{remote: remote, before: oldRules, after: rules[remote], graceful: !final})
 			}
+
 			if gained || (len(after.Devices) > 0 && slots[p.Name] != p.Slots) { // flows are hashed by the number of slots
 				out.rerouted = append(out.rerouted, remote)
 			}
@@ -97,6 +100,7 @@ func staleFlowsBetween(before, after Packets) staleFlows {
 			}
 		}
 	}
+
 	out.cidrs = slices.AppendSeq(out.cidrs, maps.Keys(old))
 	return out
 }
@@ -179,11 +183,13 @@ func deleteStaleFlows(s staleFlows) error {
 	if s.isEmpty() {
 		return nil
 	}
+
 	h, err := netlink.NewHandle(unix.NETLINK_NETFILTER) // without a handle, each deletion opens a socket
 	if err != nil {
 		return fmt.Errorf("delete stale conntrack entries: %w", err)
 	}
 	defer h.Close()
+
 	var kept []*netlink.ConntrackFlow
 	filter := flowFilter(func(flow *netlink.ConntrackFlow) bool {
 		isStale := s.MatchConntrackFlow(flow)
@@ -192,6 +198,7 @@ func deleteStaleFlows(s staleFlows) error {
 		}
 		return isStale
 	})
+
 	var errs []error
 	for _, family := range []netlink.InetFamily{unix.AF_INET, unix.AF_INET6} {
 		if _, err := h.ConntrackDeleteFilters(netlink.ConntrackTable, family, filter); err != nil {
@@ -234,11 +241,13 @@ func (s staleFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
 	if isTCP && tcp.State == nl.TCP_CONNTRACK_SYN_SENT && untranslated && s.isRerouted(flow) {
 		return true // if the handshake ended on another gateway, every ACK is invalid in this state
 	}
+
 	ends := flowAddrs(flow)
 	containsEnd := func(p netip.Prefix) bool { return slices.ContainsFunc(ends[:], p.Contains) }
 	if slices.ContainsFunc(s.cidrs, containsEnd) {
 		return true
 	}
+
 	established := isTCP && tcp.State == nl.TCP_CONNTRACK_ESTABLISHED
 	return slices.ContainsFunc(s.changes, func(c natChange) bool { return !(c.graceful && established) && c.matches(flow) })
 }

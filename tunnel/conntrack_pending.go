@@ -27,6 +27,7 @@ func DeletePendingConnections(cidrs []netip.Prefix) error {
 		return fmt.Errorf("delete conntrack entries of an unreachable peer: %w", err)
 	}
 	defer h.Close()
+
 	for _, family := range []netlink.InetFamily{unix.AF_INET, unix.AF_INET6} {
 		if _, err := h.ConntrackDeleteFilters(netlink.ConntrackTable, family, pendingFilter(cidrs)); err != nil {
 			return fmt.Errorf("delete conntrack entries of an unreachable peer: %w", err)

@@ -30,12 +30,14 @@ func TestStaleFlowsBetween(t *testing.T) {
 		Translate: []address.Alias{{Range: p("192.0.2.0/24"), As: p("100.64.9.0/24")}}}
 	withPodAlias := base
 	withPodAlias.Translate = append([]address.Alias{{Range: p("10.1.0.0/16"), As: p("10.71.0.0/16")}}, base.Translate...)
+
 	withExtraCIDR := base
 	withExtraCIDR.Remote = append([]netip.Prefix{p("10.3.0.0/16")}, base.Remote...)
 	hairpin := base // a gateway forwards from the peer back to the peer
 	hairpin.Translate = append([]address.Alias{{Range: p("10.2.0.0/16"), As: p("100.80.0.0/16")}}, base.Translate...)
 	renumbered := base
 	renumbered.Translate = []address.Alias{{Range: p("192.0.2.0/24"), As: p("100.64.8.0/24")}}
+
 	flows := map[string]*netlink.ConntrackFlow{
 		"pod to pod":              newFlow("10.1.0.5", "10.2.0.7", "10.2.0.7", "10.1.0.5"),
 		"pod to pod, as alias":    newFlow("10.1.0.5", "10.2.0.7", "10.2.0.7", "10.71.0.5"),
@@ -48,6 +50,7 @@ func TestStaleFlowsBetween(t *testing.T) {
 		"masqueraded as the node": newFlow("203.0.113.1", "10.200.0.1", "10.2.0.7", "100.64.9.1"),
 		"unrelated to any peer":   newFlow("203.0.113.1", "192.0.2.1", "192.0.2.1", "203.0.113.1"),
 	}
+
 	packets := func(p PacketPeer, devices ...string) *Packets {
 		return &Packets{Devices: devices, Peers: []PacketPeer{p}}
 	}
@@ -77,6 +80,7 @@ func TestStaleFlowsBetween(t *testing.T) {
 			for _, f := range c.deleted {
 				want[f] = true
 			}
+
 			stale := staleFlowsBetween(*c.before, *c.after)
 			for f, flow := range flows {
 				if got := stale.MatchConntrackFlow(flow); got != want[f] {
@@ -92,12 +96,14 @@ func TestRerouted(t *testing.T) {
 		return &Packets{Devices: devices,
 			Peers: []PacketPeer{{Name: "west", Slots: slots, Remote: []netip.Prefix{netip.MustParsePrefix("10.2.0.0/16")}}}}
 	}
+
 	tcp := func(dst, endpoint string, state uint8) *netlink.ConntrackFlow {
 		f := newFlow("10.1.0.5", dst, endpoint, "10.1.0.5")
 		f.Forward.Protocol = unix.IPPROTO_TCP
 		f.ProtoInfo = &netlink.ProtoInfoTCP{State: state}
 		return f
 	}
+
 	established := tcp("10.2.0.7", "10.2.0.7", nl.TCP_CONNTRACK_ESTABLISHED)
 	for name, row := range map[string]struct {
 		before, after     *Packets
@@ -133,6 +139,7 @@ func TestNATGracePeriod(t *testing.T) {
 			Translate: []address.Alias{{Range: p("10.1.0.0/16"), As: p(podsAs)}},
 		}}}
 	}
+
 	direct := route("10.71.0.0/16", Shortcut{As: p("10.2.0.0/16")})
 	viaHome := route("10.72.0.0/16")
 	established := func(seenAs string) *netlink.ConntrackFlow {
@@ -144,10 +151,12 @@ func TestNATGracePeriod(t *testing.T) {
 	if !staleFlowsBetween(viaHome, direct).MatchConntrackFlow(established("10.72.0.5")) {
 		t.Error("a connection through home outlives the change to a shortcut")
 	}
+
 	detour := staleFlowsBetween(direct, viaHome)
 	if detour.MatchConntrackFlow(established("10.71.0.5")) {
 		t.Error("an established connection is deleted at once")
 	}
+
 	for name, row := range map[string]struct {
 		after   time.Duration
 		rules   Packets

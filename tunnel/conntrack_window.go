@@ -26,11 +26,13 @@ func disableWindowChecks(flows []*netlink.ConntrackFlow) error {
 	if len(flows) == 0 {
 		return nil
 	}
+
 	conn, err := mdnetlink.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {
 		return fmt.Errorf("open conntrack: %w", err)
 	}
 	defer conn.Close()
+
 	var last error
 	for _, flow := range flows {
 		_, err := conn.Execute(mdnetlink.Message{
@@ -42,6 +44,7 @@ func disableWindowChecks(flows []*netlink.ConntrackFlow) error {
 			last = fmt.Errorf("disable the TCP window check of a conntrack entry: %w", err)
 		}
 	}
+
 	return last
 }
 

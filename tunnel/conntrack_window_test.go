@@ -51,20 +51,25 @@ func connectInside(t *testing.T, node *process, addr netip.Addr) (roundTrip func
 			t.Fatal(err)
 		}
 	}
+
 	ns, err := netns.GetFromPid(node.cmd.Process.Pid)
 	must(err)
 	defer ns.Close()
+
 	runtime.LockOSThread() // never unlocked, so that the thread ends with the test
 	must(netns.Set(ns))
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: addr.AsSlice()})
 	must(err)
 	defer listener.Close()
+
 	client, err := net.DialTCP("tcp", nil, listener.Addr().(*net.TCPAddr))
 	must(err)
 	t.Cleanup(func() { _ = client.Close() })
+
 	server, err := listener.Accept()
 	must(err)
 	t.Cleanup(func() { _ = server.Close() })
+
 	return func() {
 		message := make([]byte, 100)
 		for _, ends := range [][2]net.Conn{{client, server}, {server, client}} {

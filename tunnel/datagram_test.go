@@ -23,6 +23,7 @@ func TestLargeDatagrams(t *testing.T) {
 	)
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 1)
+
 	a := w.clusters[0]
 	b := w.clusters[1]
 	w.dialIdle(a, b, aliasAll) // waits for the tunnel
@@ -62,6 +63,7 @@ func TestMSSClamping(t *testing.T) {
 	b := w.clusters[1]
 	w.dialIdle(a, b, aliasAll) // waits for the tunnel
 	enterNetNS(t, a.pods[1])
+
 	for i, headers := range []int{40, 60} { // IPv4, IPv6
 		to := netip.AddrPortFrom(podEndpoints(b, a, 1)[i].Addr(), podPort)
 		conn, err := net.DialTimeout("tcp", to.String(), callTimeout)
@@ -69,11 +71,13 @@ func TestMSSClamping(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+
 		file, err := conn.(*net.TCPConn).File()
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer file.Close()
+
 		if mss, err := unix.GetsockoptInt(int(file.Fd()), unix.IPPROTO_TCP, unix.TCP_MAXSEG); err != nil || mss > mtu-headers {
 			t.Errorf("%s: MSS %d, error %v, want at most %d", to, mss, err, mtu-headers)
 		}
@@ -103,10 +107,12 @@ func listenUDPInside(t *testing.T, pod *process, discovery int) *net.UDPConn {
 			t.Fatal(err)
 		}
 	}
+
 	enterNetNS(t, pod)
 	conn, err := net.ListenUDP("udp", nil)
 	must(err)
 	t.Cleanup(func() { _ = conn.Close() })
+
 	raw, err := conn.SyscallConn()
 	must(err)
 	must(raw.Control(func(fd uintptr) { must(unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, discovery)) }))
@@ -127,6 +133,7 @@ func firstReceived(t *testing.T, client, server *net.UDPConn, to netip.AddrPort,
 			return data[0]
 		}
 	}
+
 	t.Fatal("no datagram arrived")
 	return 0
 }

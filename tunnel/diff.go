@@ -21,6 +21,7 @@ func (c Change) String() string {
 	if c.Add {
 		return text
 	}
+
 	switch c.Item.(type) {
 	case Neighbor:
 		return strings.NewReplacer("neigh replace", "neigh del", "fdb replace", "fdb del").Replace(text)
@@ -57,6 +58,7 @@ func diffItems[T interface {
 	for _, item := range have {
 		existing[key(item)] = item
 	}
+
 	for _, item := range want {
 		k := key(item)
 		wanted[k] = true
@@ -64,6 +66,7 @@ func diffItems[T interface {
 			add = append(add, Change{Add: true, Item: item})
 		}
 	}
+
 	for _, item := range have {
 		if !wanted[key(item)] {
 			del = append(del, Change{Item: item})

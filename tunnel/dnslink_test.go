@@ -19,6 +19,7 @@ func TestPlan_DNSLink(t *testing.T) {
 	for _, c := range Diff(Config{}, Plan(topo, 1500)) {
 		lines = append(lines, c.String())
 	}
+
 	for _, want := range []string{
 		"ip link add cni-spill-dns type dummy mtu 1500",
 		"ip address add 169.254.83.53/32 dev cni-spill-dns", "ip address add fd53::53/128 dev cni-spill-dns",
@@ -27,6 +28,7 @@ func TestPlan_DNSLink(t *testing.T) {
 			t.Errorf("missing %q in %q", want, lines)
 		}
 	}
+
 	topo.Peers = nil
 	if c := Plan(topo, 1500); len(c.Links) != 0 {
 		t.Errorf("got links %v without peers, want none", c.Links)

@@ -147,13 +147,16 @@ func (e *Engine) HasDevice(slot int) bool {
 func (e *Engine) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	drift, err := watchDrift(ctx)
 	if err != nil {
 		return err
 	}
+
 	timer := time.NewTimer(e.opts.Interval)
 	defer timer.Stop()
 	defer e.closeDevices()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -174,6 +177,7 @@ func (e *Engine) Run(ctx context.Context) error {
 		case <-e.wake:
 		case <-timer.C:
 		}
+
 		e.reconcile()
 		timer.Reset(resyncInterval(e.opts.Interval, len(e.lastPlan.config.Neighbors)))
 	}
@@ -206,15 +210,18 @@ func (e *Engine) reconcile() {
 	renewals := e.renewals
 	e.renewals = map[[2]any]time.Time{}
 	e.mu.Unlock()
+
 	if topo == nil {
 		return
 	}
+
 	start := time.Now()
 	uplink, uplinkMTU, err := findUplink(*topo)
 	if err != nil {
 		e.finishReconcile(reconcileStatus{startTime: start, err: err}, Config{}, 0)
 		return
 	}
+
 	want := e.plan(topo, uplink, uplinkMTU)
 	have, repaired, err := e.applyAll(want)
 	err = errors.Join(err, e.renewPeers(want, renewals))
@@ -222,6 +229,7 @@ func (e *Engine) reconcile() {
 	if err == nil {
 		status.applied = topo
 	}
+
 	status.mtu = InnerMTU(uplinkMTU, selfAddrs(*topo))
 	status.changed = len(repaired) > 0 || (!alreadyApplied && err == nil)
 	if !alreadyApplied {
@@ -238,6 +246,7 @@ func (e *Engine) plan(topo *Topology, uplink string, uplinkMTU int) Config {
 	if p := e.lastPlan; p.topo == topo && p.uplink == uplink && p.uplinkMTU == uplinkMTU {
 		return p.config
 	}
+
 	want := Plan(*topo, uplinkMTU)
 	if len(want.Packets.Peers) > 0 {
 		want.Packets.Uplink = uplink
@@ -246,6 +255,7 @@ func (e *Engine) plan(topo *Topology, uplink string, uplinkMTU int) Config {
 		e.opts.Log.Warn("not routing peer CIDRs that contain an address of this cluster's nodes or API server",
 			zap.Any("ranges", want.LeftOut))
 	}
+
 	e.lastPlan = cachedPlan{topo: topo, uplink: uplink, uplinkMTU: uplinkMTU, config: want}
 	return want
 }
@@ -260,16 +270,19 @@ func (e *Engine) finishReconcile(s reconcileStatus, want Config, repairs int) {
 func (e *Engine) recordStatus(s reconcileStatus, want Config, repairs int) (changed bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	changed = s.changed || fmt.Sprint(s.err) != fmt.Sprint(e.status.err)
 	if s.err != nil && (e.status.err == nil || e.status.err.Error() != s.err.Error()) {
 		e.opts.Log.Warn("failed to reconcile kernel state", zap.Error(s.err))
 	}
+
 	s.repairs = e.status.repairs + uint64(repairs)
 	s.reconciles = e.status.reconciles + 1
 	s.mtu = cmp.Or(s.mtu, e.status.mtu)
 	e.status = s
 	e.planned = want
 	e.stats = cachedStats{}
+
 	e.devices = map[string]*device.Device{}
 	for name, d := range e.opened {
 		e.devices[name] = d
@@ -370,6 +383,7 @@ func (e *Engine) ensureDevices(want Config) (changed bool, err error) {
 			wanted[l.Name] = l.MTU
 		}
 	}
+
 	var errs []error
 	for name, d := range e.opened {
 		if _, ok := wanted[name]; ok && !isDeviceDeleted(d, name) {
@@ -380,10 +394,12 @@ func (e *Engine) ensureDevices(want Config) (changed bool, err error) {
 		delete(e.endpoints, name)
 		changed = true
 	}
+
 	for name, mtu := range wanted {
 		if e.opened[name] != nil {
 			continue
 		}
+
 		d, err := device.Open(device.Options{Name: name, MTU: mtu, ForceUserspace: e.opts.Userspace, Log: e.opts.Log})
 		changed = true
 		if err != nil {
@@ -392,6 +408,7 @@ func (e *Engine) ensureDevices(want Config) (changed bool, err error) {
 		}
 		e.opened[name] = d
 	}
+
 	return changed, errors.Join(errs...)
 }
 
@@ -434,6 +451,7 @@ func findUplink(t Topology) (name string, mtu int, err error) {
 		if err != nil {
 			return "", 0, fmt.Errorf("list addresses: %w", err)
 		}
+
 		for _, a := range addrs {
 			if p, ok := prefixOf(a.IPNet); ok && p.Addr() == self {
 				link, err := netlink.LinkByIndex(a.LinkIndex)
@@ -444,6 +462,7 @@ func findUplink(t Topology) (name string, mtu int, err error) {
 			}
 		}
 	}
+
 	if len(t.Peers) == 0 {
 		return "", defaultMTU, nil
 	}

@@ -23,9 +23,11 @@ func ForeignRoutes() ([]netip.Prefix, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list links: %w", err)
 	}
+
 	for _, l := range links {
 		ownLinks[l.Attrs().Index] = isOwnLink(l.Attrs().Name)
 	}
+
 	var out []netip.Prefix
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
 		allTables := &netlink.Route{Table: unix.RT_TABLE_UNSPEC}
@@ -42,6 +44,7 @@ func ForeignRoutes() ([]netip.Prefix, error) {
 			return nil, fmt.Errorf("list routes: %w", err)
 		}
 	}
+
 	slices.SortFunc(out, netip.Prefix.Compare)
 	return slices.Compact(out), nil
 }
@@ -64,9 +67,11 @@ func filterConflictingCIDRs(t Topology) (peers []Peer, leftOut []report.Excluded
 	for _, n := range t.Nodes {
 		own = append(own, n.Addrs...)
 	}
+
 	for _, endpoint := range append(slices.Clone(t.API.Endpoints), t.API.Service) {
 		own = append(own, endpoint.Addr())
 	}
+
 	for _, peer := range t.Peers {
 		remote := make([]address.Alias, 0, len(peer.Remote))
 		for _, m := range peer.Remote {
@@ -77,8 +82,10 @@ func filterConflictingCIDRs(t Topology) (peers []Peer, leftOut []report.Excluded
 			}
 			leftOut = append(leftOut, report.ExcludedCIDR{Peer: peer.Name, Range: m.As, Holds: own[i]})
 		}
+
 		peer.Remote = remote
 		peers = append(peers, peer)
 	}
+
 	return peers, leftOut
 }

@@ -19,12 +19,14 @@ func TestConflictingCIDRKeepsNodesReachable(t *testing.T) {
 	w.join(aliasNodesOnly, 1)
 	a := w.clusters[0]
 	b := w.clusters[1]
+
 	nodes := netip.PrefixFrom(a.nodeAddr(0), 24).Masked()
 	for j, n := range a.nodes {
 		topo := a.nodeTopology(j)
 		topo.Peers[0].Remote = append(topo.Peers[0].Remote, address.Alias{Range: nodes, As: nodes})
 		n.setTopology(topo)
 	}
+
 	for j, n := range a.nodes {
 		var got string
 		n.request("ping "+a.nodeAddr(1-j).String(), &got)
@@ -34,6 +36,7 @@ func TestConflictingCIDRKeepsNodesReachable(t *testing.T) {
 		if got := a.pods[j].call(probeRequest{"tcp", netip.AddrPortFrom(b.podAddr(1), podPort), 10, false}); got != a.podAddr(j).String() {
 			t.Errorf("pod %d no longer reaches the peer: %s", j, got)
 		}
+
 		var r report.Tunnel
 		n.request("report", &r)
 		if len(r.LeftOut) != 1 || r.LeftOut[0].Range != nodes || r.LeftOut[0].Peer != b.id {
@@ -51,6 +54,7 @@ func TestForeignRoutes(t *testing.T) {
 		n.request("foreign", &out)
 		return out
 	}
+
 	before := listRoutes()
 	w.join(aliasNodesOnly, 1)
 	if after := listRoutes(); !slices.Equal(before, after) {
@@ -59,6 +63,7 @@ func TestForeignRoutes(t *testing.T) {
 	if slices.ContainsFunc(before, func(p netip.Prefix) bool { return p.Bits() == 0 }) {
 		t.Errorf("the default route is among %v", before)
 	}
+
 	for _, command := range []string{
 		"ip route add 10.101.77.0/24 via 192.168.10.1", "ip route add 100.64.9.9 via 192.168.10.1 table 52",
 		"ip route add blackhole 172.20.0.0/16",
@@ -68,6 +73,7 @@ func TestForeignRoutes(t *testing.T) {
 			t.Fatalf("%s: %s", command, out)
 		}
 	}
+
 	after := listRoutes()
 	for _, want := range []string{"10.101.77.0/24", "100.64.9.9/32", "172.20.0.0/16", "10.50.0.1/32", "fd00:77::/48"} {
 		if !slices.Contains(after, netip.MustParsePrefix(want)) {

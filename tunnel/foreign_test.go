@@ -27,10 +27,12 @@ func TestPlan_SkipsConflictingCIDRs(t *testing.T) {
 				want := Plan(topo, 1500).String()
 				topo.Peers[0].Remote = append(topo.Peers[0].Remote,
 					address.Alias{Range: netip.MustParsePrefix(row.as), As: netip.MustParsePrefix(row.as)})
+
 				got := Plan(topo, 1500)
 				if got.String() != want {
 					t.Errorf("%s: got plan\n%s\nwant\n%s", self, got, want)
 				}
+
 				left := report.ExcludedCIDR{Peer: "east", Range: netip.MustParsePrefix(row.as), Holds: netip.MustParseAddr(row.conflict)}
 				if !slices.Equal(got.LeftOut, []report.ExcludedCIDR{left}) {
 					t.Errorf("%s: left out %v, want %v", self, got.LeftOut, left)

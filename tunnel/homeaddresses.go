@@ -36,6 +36,7 @@ func (b *tableBuilder) addHomeAddressChains() {
 		if len(p.Services) == 0 {
 			continue
 		}
+
 		needed = true
 		for _, f := range families() {
 			toLocal, toHome := f.serviceElements(p.Services)
@@ -44,9 +45,11 @@ func (b *tableBuilder) addHomeAddressChains() {
 			b.addSet(&nftables.Set{Name: replyMap(i, f), IsMap: true, KeyType: f.keyType(), DataType: f.keyType()}, toHome)
 		}
 	}
+
 	if !needed {
 		return
 	}
+
 	requests := b.addChain("home-addresses", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityBeforeConntrack)
 	connections := b.addChain("home-connections", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAfterConntrack)
 	replies := b.addChain("home-answers", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityAfterSNAT)
@@ -54,10 +57,12 @@ func (b *tableBuilder) addHomeAddressChains() {
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}, true),
 		setHomeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
 			&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}, false))
+
 	for i, p := range b.packets.Peers {
 		if len(p.Services) == 0 {
 			continue
 		}
+
 		for _, f := range families() {
 			b.addRule(requests, f.match(), []expr.Any{f.loadSource(1), lookup(twinSet(i, f)), f.loadDestination(1),
 				&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: serviceMap(i, f)}, f.storeAddress(f.daddr)},

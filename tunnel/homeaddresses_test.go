@@ -26,6 +26,7 @@ func TestHomeAddresses(t *testing.T) {
 		topo.Peers[0].Twins = []netip.Addr{b.podAddr(0)}
 		n.setTopology(topo)
 	}
+
 	probe := func(pod *process, proto string, addr netip.Addr, noRetry bool) string {
 		return pod.call(probeRequest{proto, netip.AddrPortFrom(addr, podPort), 3000, noRetry})
 	}
@@ -39,6 +40,7 @@ func TestHomeAddresses(t *testing.T) {
 			t.Errorf("a pod that is not a twin reaches %s over %s: %s", home, proto, got)
 		}
 	}
+
 	topo := b.nodeTopology(1) // a twin starts on the other node
 	topo.Peers[0].Services = []ServiceAddress{{home, here}}
 	topo.Peers[0].Twins = []netip.Addr{b.podAddr(1)}

@@ -18,6 +18,7 @@ func TestLinkNames_ExcludedByNetworkPlugins(t *testing.T) {
 		// DEFAULT_INTERFACES_TO_EXCLUDE in node/pkg/lifecycle/startup/autodetection, without Calico's own links.
 		"Calico's address autodetection": regexp.MustCompile(`^(cbr|cni|docker|dummy|flannel|kube-ipvs|lo|lxcbr|nodelocaldns|veth|virbr)`),
 	}
+
 	topo := Topology{
 		Self: "n1", Peers: []Peer{{Name: "west"}}, Answer: []netip.Addr{netip.MustParseAddr("fd53::53")},
 		Nodes: []Node{{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}, {Name: "n2"}},
@@ -25,10 +26,12 @@ func TestLinkNames_ExcludedByNetworkPlugins(t *testing.T) {
 	for range MaxSlots {
 		topo.Slots = append(topo.Slots, Slot{Holder: "n1"})
 	}
+
 	links := Plan(topo, 1500).Links
 	if len(links) != MaxSlots+2 {
 		t.Fatalf("got links %v, want one for each slot, VXLAN and DNS", links)
 	}
+
 	for _, l := range links {
 		if len(l.Name) >= unix.IFNAMSIZ {
 			t.Errorf("%s is too long for a link name", l.Name)
@@ -64,6 +67,7 @@ func TestLegacyChanges_Order(t *testing.T) {
 	for _, c := range legacyChanges(have, planned) {
 		got = append(got, c.String())
 	}
+
 	want := []string{"ip route add blackhole 10.2.0.0/16 table 5380 metric 300 proto 83", "ip link del spillway0",
 		"ip link del spillway-vx"}
 	if diff := cmp.Diff(want, got); diff != "" {

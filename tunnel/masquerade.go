@@ -40,18 +40,22 @@ func preserveMasqueraded(routes []Route) error {
 			otherNodes = append(otherNodes, r.Dst)
 		}
 	}
+
 	if len(otherNodes) == 0 {
 		return nil
 	}
+
 	flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, unix.AF_UNSPEC)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return fmt.Errorf("list conntrack entries: %w", err)
 	}
+
 	conn, err := mdnetlink.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {
 		return fmt.Errorf("open conntrack: %w", err)
 	}
 	defer conn.Close()
+
 	peers := peerCIDRs(routes)
 	for _, f := range flows {
 		if isEstablishedSNAT(f) && anyContains(peers, f.Forward.SrcIP) && anyContains(otherNodes, f.Reverse.SrcIP) {
@@ -87,6 +91,7 @@ func recreateFlow(conn *mdnetlink.Conn, f *netlink.ConntrackFlow) error {
 		}
 		return m
 	}
+
 	o := f.Forward
 	original := tupleAttr(nl.CTA_TUPLE_ORIG, o.SrcIP, o.DstIP, o.SrcPort, o.DstPort)
 	liberal := []byte{tcpBeLiberal, tcpBeLiberal} // flags and mask: the new entry does not know the window scale
@@ -107,6 +112,7 @@ func recreateFlow(conn *mdnetlink.Conn, f *netlink.ConntrackFlow) error {
 	if err != nil {
 		return err
 	}
+
 	_, deleteErr := conn.Receive()
 	_, createErr := conn.Receive()
 	return errors.Join(ignoreNotFound(deleteErr), createErr)
@@ -119,6 +125,7 @@ func tupleAttr(kind int, src, dst net.IP, srcPort, dstPort uint16) *nl.RtAttr {
 		srcKind = nl.CTA_IP_V6_SRC
 		dstKind = nl.CTA_IP_V6_DST
 	}
+
 	return nestedAttr(kind,
 		nestedAttr(nl.CTA_TUPLE_IP, nl.NewRtAttr(srcKind, src), nl.NewRtAttr(dstKind, dst)),
 		nestedAttr(nl.CTA_TUPLE_PROTO,

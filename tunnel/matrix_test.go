@@ -99,6 +99,7 @@ func (w *testNetwork) checkConnectivity(from, to *cluster, as aliasFunc) {
 					self = from.podAddr6(i)
 					k = 1
 				}
+
 				target := mapAddr(server, to.cidrs()[k], as(to, from, to.cidrs()[k]))
 				want := mapAddr(self, from.cidrs()[k], as(from, to, from.cidrs()[k])).String()
 				for _, c := range []probeRequest{
@@ -137,18 +138,21 @@ func TestFilter(t *testing.T) {
 	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16")
 	w.join(aliasNodesOnly, 1)
 	a := w.clusters[0]
+
 	b := w.clusters[1]
 	for j, n := range b.nodes {
 		topo := b.nodeTopology(j)
 		topo.Peers[0].Reachable = nil
 		n.setTopology(topo)
 	}
+
 	for i, client := range a.pods {
 		for j := range b.pods {
 			if got := b.pods[j].call(probeRequest{"tcp", netip.AddrPortFrom(a.podAddr(i), podPort), 3000,
 				false}); got != b.podAddr(j).String() {
 				t.Errorf("a reply was dropped: %s", got)
 			}
+
 			for _, proto := range []string{"tcp", "udp", "icmp"} {
 				if got := client.call(probeRequest{proto, netip.AddrPortFrom(b.podAddr(j), podPort), 10,
 					true}); !strings.HasPrefix(got, "error") {
@@ -157,6 +161,7 @@ func TestFilter(t *testing.T) {
 			}
 		}
 	}
+
 	for j, n := range b.nodes {
 		var r report.Tunnel
 		n.request("report", &r)
@@ -166,10 +171,12 @@ func TestFilter(t *testing.T) {
 				refused += c.Packets
 			}
 		}
+
 		if refused == 0 {
 			t.Errorf("node %d counts no refused packet: %+v", j, r.Refused)
 		}
 	}
+
 	for _, target := range []string{"100.100.1.10", "100.100.1.11", "10.2.1.77", "10.2.0.8", "10.2.1.8"} {
 		if got := a.pods[1].call(probeRequest{"icmp", netip.AddrPortFrom(netip.MustParseAddr(target), 0), 10, true}); got == "echo" {
 			t.Errorf("%s replies although it is not allowed", target)
@@ -192,6 +199,7 @@ func TestPodProbes(t *testing.T) {
 				topo.Peers[0].Reachable = nil
 				n.setTopology(topo)
 			}
+
 			outside := b.podCIDR.Addr().As4()
 			outside[2] = 200 // in no node's pod CIDR
 			for j := range b.pods {
@@ -215,6 +223,7 @@ func TestDrift(t *testing.T) {
 	a := w.clusters[0]
 	b := w.clusters[1]
 	target := netip.AddrPortFrom(mapAddr(b.podAddr(1), b.podCIDR, aliasAll(b, a, b.podCIDR)), podPort)
+
 	// Each attempt is a new connection: conntrack keeps the translation of one that began while the rules were missing.
 	recovers := func() bool {
 		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(100 * time.Millisecond) {
@@ -227,6 +236,7 @@ func TestDrift(t *testing.T) {
 	if !recovers() {
 		t.Fatal("no connectivity before any drift")
 	}
+
 	for _, broken := range []struct {
 		node  int
 		shell string
@@ -259,10 +269,12 @@ func TestDrift(t *testing.T) {
 				}
 			}
 		}
+
 		if !recovers() {
 			t.Fatalf("node %d: %s: not repaired", broken.node, broken.shell)
 		}
 	}
+
 	var r report.Tunnel
 	a.nodes[0].request("report", &r)
 	if r.Repairs == 0 || r.LastError != "" {
@@ -283,6 +295,7 @@ func TestMatrix_NodePodCIDRsUnknown(t *testing.T) {
 			n.setTopology(c.nodeTopology(j))
 		}
 	}
+
 	w.checkConnectivity(w.clusters[0], w.clusters[1], aliasAll)
 	b := w.clusters[1]
 	for j, n := range b.nodes {
@@ -290,6 +303,7 @@ func TestMatrix_NodePodCIDRsUnknown(t *testing.T) {
 		topo.Peers[0].Reachable = nil
 		n.setTopology(topo)
 	}
+
 	a := w.clusters[0]
 	for j := range b.pods {
 		target := mapAddr(b.podAddr(j), b.podCIDR, aliasAll(b, a, b.podCIDR))
@@ -310,6 +324,7 @@ func TestAPI(t *testing.T) {
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, service)
+
 	for j := range b.nodes {
 		b.topo.API = API{
 			Service: netip.MustParseAddrPort("10.96.0.1:443"), Endpoints: []netip.AddrPort{netip.AddrPortFrom(b.nodeAddr(j), podPort)},
@@ -319,11 +334,13 @@ func TestAPI(t *testing.T) {
 				n.setTopology(c.nodeTopology(j))
 			}
 		}
+
 		for i, pod := range a.pods {
 			if got := pod.call(probeRequest{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 3000,
 				false}); strings.HasPrefix(got, "error") {
 				t.Errorf("pod %d does not reach the API server on node %d: %s", i, j, got)
 			}
+
 			for _, closed := range []probeRequest{
 				{"tcp", netip.AddrPortFrom(service.As.Addr(), 444), 10, true},
 				{"udp", netip.AddrPortFrom(service.As.Addr(), 443), 10, true},
@@ -348,12 +365,14 @@ func TestClean(t *testing.T) {
 	for _, n := range a.nodes {
 		before = append(before, n.command("sh", "-c", dumpState))
 	}
+
 	w.join(aliasAll, 2)
 	for j, n := range a.nodes {
 		empty := Topology{ClusterID: a.id, Self: fmt.Sprintf("node-%d", j), Nodes: a.topo.Nodes}
 		if during := n.command("sh", "-c", dumpState); during == before[j] {
 			t.Errorf("node %d: no kernel state was created", j)
 		}
+
 		n.setTopology(empty) // the last peer is gone
 		compareText(t, fmt.Sprintf("node %d after the last peer", j), before[j], n.command("sh", "-c", dumpState))
 		n.setTopology(a.nodeTopology(j))

@@ -37,23 +37,28 @@ func startProcess(t testing.TB, role string) *process {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: network namespaces")
 	}
+
 	for _, program := range []string{"ip", "nft", "sysctl", "nsenter", "bridge"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip("needs " + program + " to configure the test network")
 		}
 	}
+
 	p := &process{t: t, cmd: exec.CommandContext(t.Context(), os.Args[0])}
 	p.cmd.Env = append(os.Environ(), roleEnv+"="+role)
 	p.cmd.Stderr = os.Stderr
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS}
+
 	var err error
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := p.cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.out = bufio.NewReader(out)
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -63,15 +68,18 @@ func startProcess(t testing.TB, role string) *process {
 		_ = p.cmd.Process.Kill()
 		_ = p.cmd.Wait()
 	})
+
 	ns, err := netns.GetFromPid(p.cmd.Process.Pid)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ns.Close()
+
 	if p.handle, err = netlink.NewHandleAt(ns); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.handle.Close)
+
 	p.command("sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0", "net.ipv6.conf.all.accept_dad=0")
 	p.setLinkUp("lo")
 	return p
@@ -83,6 +91,7 @@ func (p *process) request(command string, into any) {
 	if _, err := fmt.Fprintln(p.in, command); err != nil {
 		p.t.Fatal(err)
 	}
+
 	line, err := p.out.ReadString('\n')
 	if err != nil {
 		p.t.Fatalf("read reply: %v", err)
@@ -209,22 +218,26 @@ func newTestNetwork(t *testing.T, podCIDRs ...string) *testNetwork {
 			}
 			c.keys = append(c.keys, key)
 		}
+
 		w.clusters = append(w.clusters, c)
 		bridge := fmt.Sprintf("br%d", i)
 		if err := w.wan.handle.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: bridge}}); err != nil {
 			t.Fatal(err)
 		}
+
 		w.wan.setLinkUp(bridge)
 		w.wan.addAddr(bridge, fmt.Sprintf("192.168.%d.1/24", 10+i))
 		for j := range 2 {
 			w.addNode(c, bridge, j)
 		}
+
 		for j, n := range c.nodes {
 			other := 1 - j
 			n.addRoute(fmt.Sprintf("%s/24", masked(c.podAddr(other), 24)), c.nodeAddr(other).String(), "eth0")
 			n.addRoute(fmt.Sprintf("%s/64", masked(c.podAddr6(other), 64)), c.nodeAddr6(other).String(), "eth0")
 		}
 	}
+
 	w.wan.command("sysctl", "-qw", "net.ipv4.ip_forward=1")
 	return w
 }
@@ -240,16 +253,19 @@ func (w *testNetwork) addNode(c *cluster, bridge string, j int) {
 	if err := w.wan.handle.LinkSetMaster(w.wan.link(port), w.wan.link(bridge)); err != nil {
 		w.t.Fatal(err)
 	}
+
 	n.addAddr("eth0", c.nodeAddr(j).String()+"/24")
 	n.addAddr("eth0", c.nodeAddr6(j).String()+"/64")
 	n.addRoute("0.0.0.0/0", fmt.Sprintf("192.168.%d.1", 10+c.index), "eth0")
 	n.command("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1")
+
 	// CNI plugins masquerade packets that leave the cluster. Tunnel traffic must bypass that.
 	n.command("nft", "add table ip cni; add chain ip cni post { type nat hook postrouting priority srcnat; }; "+
 		fmt.Sprintf("add rule ip cni post ip saddr %s ip daddr != %s masquerade", c.podCIDR, c.podCIDR))
 	pod := startProcess(w.t, "pod")
 	c.pods = append(c.pods, pod)
 	connectVeth(w.t, n, "pod0", pod, "eth0")
+
 	addr := c.podAddr(j)
 	addr6 := c.podAddr6(j)
 	gateway := addr.Prev().String()
@@ -289,6 +305,7 @@ func (c *cluster) nodeTopology(j int) Topology {
 		}
 		t.Slots = append(t.Slots, s)
 	}
+
 	t.Peers = nil
 	for _, p := range c.topo.Peers {
 		p.Reachable = []netip.Addr{c.podAddr(j), c.podAddr6(j)}
@@ -299,6 +316,7 @@ func (c *cluster) nodeTopology(j int) Topology {
 		}
 		t.Peers = append(t.Peers, p)
 	}
+
 	return t
 }
 
@@ -314,26 +332,32 @@ func (w *testNetwork) topology(c *cluster, as aliasFunc, slots int) Topology {
 			PodCIDRs: []netip.Prefix{netip.PrefixFrom(c.podAddr(j), 24).Masked(), netip.PrefixFrom(c.podAddr6(j), 64).Masked()},
 		})
 	}
+
 	for k := range slots {
 		t.Slots = append(t.Slots, Slot{Holder: t.Nodes[k].Name})
 	}
+
 	for _, o := range w.clusters {
 		if o == c {
 			continue
 		}
+
 		p := Peer{Name: o.id, ClusterID: o.id, MTU: 1400}
 		for k := range slots {
 			p.Slots = append(p.Slots, PeerSlot{
 				PublicKey: o.keys[k].PublicKey(), Endpoint: netip.AddrPortFrom(o.nodeAddr(k), 51820+uint16(k)),
 			})
 		}
+
 		for _, r := range o.cidrs() {
 			p.Remote = append(p.Remote, address.Alias{Range: r, As: as(o, c, r)})
 		}
+
 		for _, r := range c.cidrs() {
 			p.Local = append(p.Local, address.Alias{Range: r, As: as(c, o, r)})
 		}
 		t.Peers = append(t.Peers, p)
 	}
+
 	return t
 }

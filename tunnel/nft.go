@@ -56,15 +56,19 @@ func refillTable(conn *nftables.Conn, installed tableContents, p Packets) (err e
 			conn.DelSet(set)
 		}
 	}
+
 	for _, object := range installed.objects {
 		conn.DeleteObject(object)
 	}
+
 	for _, c := range installed.chains {
 		b.stale[c.Name] = c
 	}
+
 	if len(p.Peers) > 0 {
 		err = b.addTable()
 	}
+
 	for _, c := range b.stale {
 		if c.Policy == nil || *c.Policy != nftables.ChainPolicyAccept || !nfqueue.InUse() { // only base chains have a policy
 			conn.DelChain(c)
@@ -73,6 +77,7 @@ func refillTable(conn *nftables.Conn, installed tableContents, p Packets) (err e
 			b.addRule(c, matchEstablished())
 		}
 	}
+
 	return err
 }
 
@@ -126,6 +131,7 @@ func (b *tableBuilder) addSharedSets() {
 	for i := range merged {
 		merged[i].Translate = address.MergeAliases(merged[i].Translate)
 	}
+
 	for _, f := range families() {
 		var remote []netip.Prefix
 		var api []nftables.SetElement
@@ -135,6 +141,7 @@ func (b *tableBuilder) addSharedSets() {
 				api = append(api, nftables.SetElement{Key: p.API.AsSlice()})
 			}
 		}
+
 		b.addSet(&nftables.Set{Name: "remote" + f.name, KeyType: f.keyType(), Interval: true}, f.intervalElements(remote, nil))
 		b.addSet(&nftables.Set{Name: "api" + f.name, KeyType: f.keyType()}, uniqueElements(api))
 		var endpoints []nftables.SetElement
@@ -143,11 +150,13 @@ func (b *tableBuilder) addSharedSets() {
 				endpoints = append(endpoints, nftables.SetElement{Key: e.Addr().AsSlice()})
 			}
 		}
+
 		b.addSet(&nftables.Set{Name: "endpoints" + f.name, KeyType: f.keyType()}, uniqueElements(endpoints))
 		b.addSet(&nftables.Set{Name: "machines" + f.name, KeyType: f.keyType()}, f.externalAddrElements(b.packets.Peers))
 		b.addSet(&nftables.Set{Name: "own" + f.name, KeyType: f.keyType(), Interval: true}, f.intervalElements(b.packets.Own, nil))
 		b.addSet(&nftables.Set{Name: "nodes" + f.name, KeyType: f.keyType()}, f.addrElements(b.packets.Nodes))
 		b.addSet(&nftables.Set{Name: "self" + f.name, KeyType: f.keyType()}, f.addrElements(b.packets.Self))
+
 		pair := nftables.MustConcatSetType(f.keyType(), f.keyType())
 		snat, dnat := f.natElements(merged)
 		b.addSet(&nftables.Set{Name: "out" + f.name, IsMap: true, Interval: true, Concatenation: true, KeyType: pair, DataType: pair}, snat)
@@ -180,16 +189,19 @@ func (f family) intervalElements(cidrs []netip.Prefix, value func(netip.Prefix, 
 		if last.IsValid() && p.Addr().Compare(last) <= 0 {
 			continue
 		}
+
 		last = lastAddr(p)
 		e := nftables.SetElement{Key: p.Masked().Addr().AsSlice()}
 		if value != nil {
 			value(p, &e)
 		}
+
 		out = append(out, e)
 		if next := last.Next(); next.IsValid() {
 			out = append(out, nftables.SetElement{Key: next.AsSlice(), IntervalEnd: true})
 		}
 	}
+
 	return out
 }
 

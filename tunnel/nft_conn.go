@@ -36,6 +36,7 @@ func rulesetGeneration() (uint32, error) {
 		return 0, fmt.Errorf("open nftables: %w", err)
 	}
 	defer conn.Close()
+
 	replies, err := conn.Execute(netlink.Message{
 		Header: netlink.Header{Type: unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETGEN, Flags: netlink.Request},
 		Data:   make([]byte, 4), // nfgenmsg
@@ -43,20 +44,24 @@ func rulesetGeneration() (uint32, error) {
 	if err != nil {
 		return 0, fmt.Errorf("get nftables generation: %w", err)
 	}
+
 	for _, m := range replies {
 		if len(m.Data) < 4 {
 			continue
 		}
+
 		attributes, err := netlink.UnmarshalAttributes(m.Data[4:])
 		if err != nil {
 			return 0, fmt.Errorf("parse nftables generation: %w", err)
 		}
+
 		for _, a := range attributes {
 			if a.Type == unix.NFTA_GEN_ID && len(a.Data) == 4 {
 				return binary.BigEndian.Uint32(a.Data), nil
 			}
 		}
 	}
+
 	return 0, errors.New("the kernel returned no nftables generation")
 }
 
@@ -68,10 +73,12 @@ func ruleHandles() (map[string][]uint64, error) {
 		return nil, fmt.Errorf("open nftables: %w", err)
 	}
 	defer conn.Close()
+
 	table, err := netlink.MarshalAttributes([]netlink.Attribute{{Type: unix.NFTA_RULE_TABLE, Data: append([]byte(tableName), 0)}})
 	if err != nil {
 		return nil, fmt.Errorf("list nftables rules: %w", err)
 	}
+
 	rules, err := conn.Execute(netlink.Message{
 		Header: netlink.Header{Type: unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETRULE, Flags: netlink.Request | netlink.Dump},
 		Data:   append([]byte{unix.NFPROTO_INET, 0, 0, 0}, table...), // nfgenmsg
@@ -79,15 +86,18 @@ func ruleHandles() (map[string][]uint64, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list nftables rules: %w", err)
 	}
+
 	out := map[string][]uint64{}
 	for _, m := range rules {
 		if len(m.Data) < 4 {
 			continue
 		}
+
 		attributes, err := netlink.UnmarshalAttributes(m.Data[4:])
 		if err != nil {
 			return nil, fmt.Errorf("read nftables rules: %w", err)
 		}
+
 		var chain string
 		var handle uint64
 		for _, a := range attributes {
@@ -100,5 +110,6 @@ func ruleHandles() (map[string][]uint64, error) {
 		}
 		out[chain] = append(out[chain], handle)
 	}
+
 	return out, nil
 }

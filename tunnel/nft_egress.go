@@ -25,12 +25,14 @@ func (b *tableBuilder) addEgressFilter() {
 	if !slices.ContainsFunc(b.packets.Peers, isGuarded) {
 		return
 	}
+
 	c := b.addChain("leave", nftables.ChainTypeFilter, nftables.ChainHookForward, priorityFilter)
 	for _, link := range append([]string{b.packets.Underlay}, b.packets.Devices...) {
 		if link != "" {
 			b.addRule(c, fromLink(link), []expr.Any{accept()})
 		}
 	}
+
 	b.addRule(c, matchEstablished(), []expr.Any{accept()})
 	owner := map[netip.Prefix]int{}
 	var cidrs []netip.Prefix
@@ -38,15 +40,18 @@ func (b *tableBuilder) addEgressFilter() {
 		if !isGuarded(p) {
 			continue
 		}
+
 		chain := b.addChain(egressChain(i), "", nil, 0)
 		if p.Exchanges {
 			b.allowExports(chain, i, p)
 		}
+
 		for _, f := range families() {
 			b.addSet(&nftables.Set{Name: nonTenantSet(i, f), KeyType: f.keyType()}, f.addrElements(p.Strangers))
 			b.countAndDrop(chain, refusedCounter(i), f.match(), []expr.Any{f.loadSource(1), lookup(nonTenantSet(i, f))})
 		}
 	}
+
 	for i, p := range b.packets.Peers {
 		for _, r := range p.Remote {
 			if policyPeer := egressPolicyPeer(b.packets.Peers, i, r); policyPeer >= 0 && isGuarded(b.packets.Peers[policyPeer]) {
@@ -55,6 +60,7 @@ func (b *tableBuilder) addEgressFilter() {
 			}
 		}
 	}
+
 	for _, f := range families() {
 		elements := f.intervalElements(cidrs, func(r netip.Prefix, e *nftables.SetElement) {
 			e.VerdictData = &expr.Verdict{Kind: expr.VerdictJump, Chain: egressChain(owner[r])}
@@ -72,6 +78,7 @@ func (b *tableBuilder) dropVXLANFromPods(c *nftables.Chain) {
 	if b.packets.Underlay == "" {
 		return
 	}
+
 	for _, f := range families() {
 		vxlan := slices.Concat(f.match(), matchProtocol(unix.IPPROTO_UDP), matchPort(vxlanPort), []expr.Any{f.loadSource(1)})
 		b.countAndDrop(c, unattributedCounter, vxlan, []expr.Any{lookupFamily("own", f)})

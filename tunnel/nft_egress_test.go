@@ -30,6 +30,7 @@ func TestEgressFilter(t *testing.T) {
 			n.setTopology(topo)
 		}
 	}
+
 	countReplies := func(i int, noRetry bool) (replies int) {
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
 			for _, to := range []netip.Addr{home.podAddr(0), home.podAddr(1), home.podAddr6(0)} {
@@ -41,6 +42,7 @@ func TestEgressFilter(t *testing.T) {
 		}
 		return replies
 	}
+
 	setNonTenantPods(0, 1)
 	for i := range provider.pods { // on the gateway, and on the other node
 		if got := countReplies(i, true); got != 0 {
@@ -50,6 +52,7 @@ func TestEgressFilter(t *testing.T) {
 			false}); strings.HasPrefix(got, "error") {
 			t.Errorf("the reply of the non-tenant pod on node %d was dropped: %s", i, got)
 		}
+
 		var r report.Tunnel
 		refused := uint64(0)
 		provider.nodes[i].request("report", &r)
@@ -58,10 +61,12 @@ func TestEgressFilter(t *testing.T) {
 				refused += c.Packets
 			}
 		}
+
 		if refused == 0 {
 			t.Errorf("node %d counted no dropped packet of the non-tenant pod: %+v", i, r.Refused)
 		}
 	}
+
 	setNonTenantPods(0)
 	const all = 9
 	own := countReplies(1, false)
@@ -87,6 +92,7 @@ func TestPodsCannotSendVXLAN(t *testing.T) {
 		}
 		return packets
 	}
+
 	for _, flat := range []bool{false, true} {
 		if flat { // pods and nodes share a subnet
 			topo := c.nodeTopology(0)
@@ -94,10 +100,12 @@ func TestPodsCannotSendVXLAN(t *testing.T) {
 			topo.Told = true
 			c.nodes[0].setTopology(topo)
 		}
+
 		before := count(0)
 		for j := range c.nodes { // to its own node and to another; the pod's node drops both
 			c.pods[0].call(probeRequest{"udp", netip.AddrPortFrom(c.nodeAddr(j), vxlanPort), 10, true})
 		}
+
 		if got := count(0) - before; got < 2 {
 			t.Errorf("flat %t: %d VXLAN packets were dropped, want one for each node", flat, got)
 		}

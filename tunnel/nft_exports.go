@@ -36,5 +36,6 @@ func updateExportSets(conn *nftables.Conn, peer int, p PacketPeer) error {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -158,17 +158,20 @@ func (f family) flowHash(ports, first bool, slots int) []expr.Any {
 	if f.size == 16 {
 		mask = []byte{0, 0, 0xff, 0xff}
 	}
+
 	local := uint32(word0)
 	remote := uint32(word0 + 1)
 	if !first {
 		local, remote = remote, local
 	}
+
 	word := func(register, offset uint32) []expr.Any {
 		return []expr.Any{
 			&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset + low, Len: 4},
 			&expr.Bitwise{SourceRegister: register, DestRegister: register, Len: 4, Mask: mask, Xor: make([]byte, 4)},
 		}
 	}
+
 	out := append(word(local, f.saddr), word(remote, f.daddr)...)
 	length := uint32(8)
 	if ports {
@@ -177,6 +180,7 @@ func (f family) flowHash(ports, first bool, slots int) []expr.Any {
 			&expr.Payload{DestRegister: remote + 2, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2})
 		length = 16
 	}
+
 	return append(out, &expr.Hash{
 		SourceRegister: word0, DestRegister: word0, Length: length, Modulus: uint32(slots), Seed: flowSeed, Type: expr.HashTypeJenkins,
 	})

@@ -23,10 +23,12 @@ func (b *tableBuilder) addPeerChains() {
 		b.addTransitFilter(c, i, p)
 		b.addRule(c, []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: common.Name}})
 		b.addAllowedCIDRChains(c, i, p)
+
 		for _, f := range families() {
 			b.addSet(&nftables.Set{Name: reachableSet(i, f), KeyType: f.keyType()}, f.addrElements(p.Reachable))
 			b.addRule(c, f.match(), []expr.Any{f.loadDestination(1), lookup(reachableSet(i, f)), accept()})
 		}
+
 		b.allowPodPorts(c, i, p.Ports)
 		if len(p.Doors) > 0 {
 			b.acceptPortSets(c, externalPortSet(i, families()[0]), externalPortSet(i, families()[1]))
@@ -43,10 +45,12 @@ func (b *tableBuilder) addTransitFilter(c *nftables.Chain, peer int, p PacketPee
 			b.addSet(f.newPortSet(externalPortSet(peer, f)), f.portElements(p.Doors))
 		}
 	}
+
 	transit := b.addChain(fmt.Sprintf("to-others-%d", peer), "", nil, 0)
 	if len(p.Doors) > 0 {
 		b.acceptPortSets(transit, externalPortSet(peer, families()[0]), externalPortSet(peer, families()[1]))
 	}
+
 	b.countAndDrop(transit, refusedCounter(peer))
 	for _, f := range families() {
 		b.addRule(c, f.match(), []expr.Any{f.loadDestination(1), lookupFamily("remote", f),
@@ -74,6 +78,7 @@ func (b *tableBuilder) acceptForOtherNodes(c *nftables.Chain) {
 	for _, device := range b.packets.Devices {
 		b.addRule(c, fromLink(device), toLink(b.packets.Underlay), []expr.Any{accept()})
 	}
+
 	b.addSet(&nftables.Set{Name: "network-kinds", KeyType: nftables.TypeIFName}, linkNameElements(overlayLinkKinds()))
 	b.addSet(&nftables.Set{Name: "network-links", KeyType: nftables.TypeIFName},
 		linkNameElements([]string{b.packets.Uplink, "cilium_host"}))
@@ -115,12 +120,14 @@ func (b *tableBuilder) addIngressFilter() {
 				owner[r] = i
 			}
 		}
+
 		elements := f.intervalElements(cidrs, func(p netip.Prefix, e *nftables.SetElement) {
 			e.VerdictData = &expr.Verdict{Kind: expr.VerdictJump, Chain: peerChain(owner[p])}
 		})
 		b.addSet(&nftables.Set{Name: "peers" + f.name, IsMap: true, Interval: true, KeyType: f.keyType(),
 			DataType: nftables.TypeVerdict}, elements)
 	}
+
 	for _, hook := range []struct {
 		name string
 		hook *nftables.ChainHook
@@ -130,16 +137,19 @@ func (b *tableBuilder) addIngressFilter() {
 		if hook.name == "forward" {
 			b.answerPodProbes(c)
 		}
+
 		b.addRule(c, matchEstablished(), []expr.Any{accept()}) // most packets, which thus need no set lookup
 		if hook.name == "forward" {
 			b.untrackInvalidTransit(c)
 		} else {
 			b.dropNetworksAtInput(c)
 		}
+
 		for _, f := range families() {
 			b.addRule(c, f.match(),
 				[]expr.Any{f.loadSource(1), &expr.Lookup{SourceRegister: 1, SetName: "peers" + f.name, IsDestRegSet: true}})
 		}
+
 		for _, device := range b.packets.Devices {
 			b.countAndDrop(c, unattributedCounter, fromLink(device))
 		}
@@ -168,12 +178,14 @@ func (b *tableBuilder) answerPodProbes(c *nftables.Chain) {
 	if b.packets.Underlay != "" {
 		b.addRule(pods, []expr.Any{&expr.Meta{Key: metaOutKind, Register: 1}, lookup("network-kinds")}, returnVerdict)
 	}
+
 	b.addRule(pods, toLink(b.packets.Uplink), returnVerdict)
 	if b.packets.PodsAnswer {
 		b.addRule(pods, []expr.Any{accept()})
 	} else {
 		b.addRule(pods, []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})
 	}
+
 	for _, f := range families() {
 		b.addRule(c, f.match(), matchProtocol(unix.IPPROTO_TCP), matchPort(ProbePort), []expr.Any{
 			f.loadSource(1), lookupFamily("remote", f), &expr.Verdict{Kind: expr.VerdictJump, Chain: pods.Name},

@@ -28,6 +28,7 @@ func listTable(conn *nftables.Conn) (t tableContents, err error) {
 	if t.chains, err = conn.ListChainsOfTableFamily(nftables.TableFamilyINet); err != nil {
 		return t, fmt.Errorf("list nftables chains: %w", err)
 	}
+
 	t.chains = slices.DeleteFunc(t.chains, func(c *nftables.Chain) bool { return c.Table.Name != tableName })
 	if t.sets, err = conn.GetSets(tunnelTable()); err != nil {
 		return t, fmt.Errorf("list nftables sets: %w", err)
@@ -53,6 +54,7 @@ func installedNAT(conn *nftables.Conn) Packets {
 			out.Peers = append(out.Peers, PacketPeer{Remote: []netip.Prefix{cidr}, Translate: rules[cidr]})
 		}
 	}
+
 	return out
 }
 
@@ -67,6 +69,7 @@ func parseIntervals(elements []nftables.SetElement) []netip.Prefix {
 			starts = append(starts, addr)
 		}
 	}
+
 	slices.SortFunc(ends, netip.Addr.Compare)
 	var out []netip.Prefix
 	for _, first := range starts {
@@ -77,6 +80,7 @@ func parseIntervals(elements []nftables.SetElement) []netip.Prefix {
 		}
 		out = append(out, prefixBetween(first.AsSlice(), last.AsSlice()))
 	}
+
 	return out
 }
 
@@ -92,6 +96,7 @@ func (f family) parseTranslations(elements []nftables.SetElement) natRules {
 		rules[remote] = append(rules[remote],
 			address.Alias{Range: prefixBetween(e.Key[n:], e.KeyEnd[n:]), As: prefixBetween(e.Val[:n], e.Val[n:])})
 	}
+
 	return rules
 }
 

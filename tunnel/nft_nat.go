@@ -23,12 +23,14 @@ func (b *tableBuilder) addNATChains() {
 		for _, device := range b.packets.Devices {
 			b.addAPIServerDNAT(dnat, f, device)
 		}
+
 		b.addRule(dnat, f.match(), []expr.Any{
 			f.loadSource(1), f.loadDestination(f.secondRegister()),
 			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "in" + f.name}, f.prefixNAT(expr.NATTypeDestNAT),
 		})
 		b.addRule(snat, f.match(), b.matchAPIServer(f),
 			[]expr.Any{f.loadSource(1), lookupFamily("remote", f), f.loadDestination(1), lookupFamily("endpoints", f), &expr.Masq{}})
+
 		asNode := []expr.Any{
 			f.loadDestination(1), &expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "node" + f.name},
 			&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(f.proto), RegAddrMin: 1},
@@ -39,11 +41,13 @@ func (b *tableBuilder) addNATChains() {
 		if b.packets.Uplink != "" { // an external client may be in the nodes' subnet, and must not be translated like a pod
 			b.addRule(snat, f.match(), fromLink(b.packets.Uplink), matchMasqueradeMark(), asNode)
 		}
+
 		b.addRule(snat, f.match(), []expr.Any{
 			f.loadDestination(1), f.loadSource(f.secondRegister()),
 			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "out" + f.name},
 			f.prefixNAT(expr.NATTypeSourceNAT),
 		})
+
 		b.addRule(snat, f.match(), matchMasqueradeMark(), asNode)
 		// SNAT to the same address, so that a later rule of the CNI plugin cannot masquerade the packet.
 		keep := []expr.Any{f.loadSource(1), &expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(f.proto), RegAddrMin: 1}}
@@ -59,6 +63,7 @@ func (b *tableBuilder) nodeAliasElements(f family) []nftables.SetElement {
 	if i < 0 {
 		return nil
 	}
+
 	nodeAlias := map[netip.Prefix]netip.Addr{}
 	var cidrs []netip.Prefix
 	for _, p := range b.packets.Peers {
@@ -69,11 +74,13 @@ func (b *tableBuilder) nodeAliasElements(f family) []nftables.SetElement {
 				break
 			}
 		}
+
 		for _, r := range p.Remote {
 			cidrs = append(cidrs, r)
 			nodeAlias[r] = as
 		}
 	}
+
 	return f.intervalElements(cidrs, func(r netip.Prefix, e *nftables.SetElement) { e.Val = nodeAlias[r].AsSlice() })
 }
 
@@ -93,11 +100,13 @@ func (b *tableBuilder) addAPIServerDNAT(c *nftables.Chain, f family, device stri
 			endpoints = append(endpoints, e)
 		}
 	}
+
 	for i, e := range endpoints {
 		var chance []expr.Any
 		if rest := len(endpoints) - i; rest > 1 {
 			chance = []expr.Any{&expr.Numgen{Register: 1, Modulus: uint32(rest), Type: unix.NFT_NG_RANDOM}, equal(make([]byte, 4))}
 		}
+
 		b.addRule(c, fromLink(device), f.match(), matchProtocol(unix.IPPROTO_TCP), matchPort(b.packets.APIPort),
 			[]expr.Any{f.loadDestination(1), lookupFamily("api", f)}, chance, []expr.Any{
 				&expr.Immediate{Register: 1, Data: e.Addr().AsSlice()},

@@ -28,17 +28,21 @@ func (p *planner) planNetworks(peer Peer, out *PacketPeer) {
 	for _, n := range peer.TenantNetworks {
 		out.TenantNetworks = append(out.TenantNetworks, TenantNetwork{n.Alias, slices.Concat(n.Except, p.hostsIn(n.Range))})
 	}
+
 	if !p.self.Gateway {
 		return
 	}
+
 	for _, a := range p.topo.Answer {
 		if peer.DNSPort != 0 {
 			out.DNS = append(out.DNS, netip.AddrPortFrom(a, peer.DNSPort))
 		}
 	}
+
 	if len(peer.Networks.Aliases) == 0 {
 		return
 	}
+
 	out.Networks = peer.Networks
 	out.Networks.Excluded = slices.Concat(peer.Networks.Excluded, p.topo.Pods)
 	for _, a := range peer.Networks.Aliases {
@@ -90,13 +94,16 @@ func (b *tableBuilder) addNetworkFilter(c *nftables.Chain, peer int, p PacketPee
 				[]expr.Any{f.loadDestination(1), equal(server.Addr().AsSlice()), accept()})
 		}
 	}
+
 	if len(p.Networks.Aliases) == 0 {
 		return
 	}
+
 	var aliases []netip.Prefix
 	for _, a := range p.Networks.Aliases {
 		aliases = append(aliases, a.As)
 	}
+
 	chain := b.addChain(fmt.Sprintf("networks-%d", peer), "", nil, 0)
 	for _, f := range families() {
 		b.addIntervalSet(sourceSet(peer, f), f, p.Remote)
@@ -106,6 +113,7 @@ func (b *tableBuilder) addNetworkFilter(c *nftables.Chain, peer int, p PacketPee
 		b.countAndDrop(chain, refusedCounter(peer), f.match(), []expr.Any{f.loadDestination(1), lookup(excludedSet(peer, f))})
 		b.countAndDrop(chain, refusedCounter(peer), f.match(), []expr.Any{f.loadDestination(1), lookupFamily("remote", f)})
 	}
+
 	for _, allowed := range p.Networks.Allowed {
 		f := familyOf(allowed.CIDR.Addr())
 		b.addRule(chain, f.matchCIDR(f.loadDestination(1), allowed.CIDR), matchProtocol(allowed.Protocol), []expr.Any{
@@ -140,11 +148,13 @@ func (b *tableBuilder) addNetworkNAT(dnat, snat *nftables.Chain) {
 				&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f.proto), RegAddrMin: 1, RegAddrMax: 2, Prefix: true},
 			})
 		}
+
 		for _, f := range families() {
 			if len(p.Networks.Aliases) > 0 {
 				b.addRule(snat, f.matchNetworks(i), []expr.Any{f.loadSource(1), lookup(sourceSet(i, f)), &expr.Masq{}})
 			}
 		}
+
 		for _, server := range p.DNS {
 			b.addDNSRedirect(dnat, p.API, server)
 		}
@@ -156,6 +166,7 @@ func (b *tableBuilder) addDNSRedirect(dnat *nftables.Chain, api netip.Addr, serv
 	if !api.IsValid() || !f.has(api) {
 		return
 	}
+
 	for _, device := range b.packets.Devices {
 		for _, protocol := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
 			b.addRule(dnat, fromLink(device), f.match(), matchProtocol(protocol), matchPort(dnsPort), []expr.Any{
@@ -193,6 +204,7 @@ func revokedNetworks(before, after []PacketPeer) (out []netip.Prefix) {
 		if i := slices.IndexFunc(after, func(p PacketPeer) bool { return p.Name == old.Name }); i >= 0 {
 			now = after[i].Networks
 		}
+
 		for _, a := range old.Networks.Aliases {
 			lost := func(ports NetworkPorts) bool {
 				return ports.CIDR.Overlaps(a.Range) && !slices.Contains(now.Allowed, ports)
@@ -202,5 +214,6 @@ func revokedNetworks(before, after []PacketPeer) (out []netip.Prefix) {
 			}
 		}
 	}
+
 	return out
 }

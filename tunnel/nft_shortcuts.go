@@ -27,6 +27,7 @@ func (b *tableBuilder) addAllowedCIDRChains(c *nftables.Chain, peer int, p Packe
 			if !f.has(o.As.Addr()) {
 				continue
 			}
+
 			b.addSet(f.newPortSet(allowedCIDRSet(peer, i, "ports", f)), f.portElements(o.Ports))
 			b.addSet(&nftables.Set{Name: allowedCIDRSet(peer, i, "reach", f), KeyType: f.keyType()}, f.addrElements(o.Reachable))
 			b.addSet(&nftables.Set{Name: allowedCIDRSet(peer, i, "as", f), KeyType: f.keyType(), Interval: true},
@@ -59,6 +60,7 @@ func updateAllowedCIDRSets(conn *nftables.Conn, peer int, p PacketPeer) error {
 			}
 		}
 	}
+
 	return nil
 }
 

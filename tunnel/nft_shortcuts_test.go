@@ -30,6 +30,7 @@ func TestShortcuts(t *testing.T) {
 			to := peer(a, c)
 			to.Remote = append(to.Remote, shortcut)
 			to.Shortcuts = []Shortcut{{As: shortcut.As, Tenant: home.id}}
+
 			nonTenant := a.podAddr(0)
 			peer(a, home).Guarded = true
 			peer(a, home).Strangers = []netip.Addr{nonTenant}
@@ -45,6 +46,7 @@ func TestShortcuts(t *testing.T) {
 						n.setTopology(topo)
 					}
 				}
+
 				for i, pod := range a.pods {
 					for j := range c.pods {
 						viaShortcut := mapAddr(c.podAddr(j), shortcut.Range, shortcut.As)
@@ -54,6 +56,7 @@ func TestShortcuts(t *testing.T) {
 						if open := when == "a Service" && i != 0; (open && got != want) || (!open && !strings.HasPrefix(got, "error")) {
 							t.Errorf("%s: pod %d to pod %d at %s: got %s; the client's alias is %s", when, i, j, viaShortcut, got, want)
 						}
+
 						for _, closed := range []netip.AddrPort{netip.AddrPortFrom(viaShortcut, podPort+1),
 							netip.AddrPortFrom(viaRegularAlias, podPort)} {
 							if got := pod.call(probeRequest{"tcp", closed, 10, true}); !strings.HasPrefix(got, "error") {
@@ -62,6 +65,7 @@ func TestShortcuts(t *testing.T) {
 						}
 					}
 				}
+
 				for j := range c.pods { // the next iteration updates only sets
 					from.Opened[0].Ports = append(from.Opened[0].Ports, AllowedPort{c.podAddr(j), tcp, podPort})
 				}

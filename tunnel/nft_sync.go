@@ -42,6 +42,7 @@ func writeTable(conn *nftables.Conn, p Packets) error {
 			return nil
 		}
 	}
+
 	if err := replaceTable(conn, p); err != nil {
 		return err
 	}
@@ -151,14 +152,17 @@ func tableFingerprint(conn *nftables.Conn) (string, error) {
 	if err != nil || len(installed.chains) == 0 {
 		return "", err
 	}
+
 	rules, err := ruleHandles()
 	if err != nil {
 		return "", err
 	}
+
 	var parts []string
 	for _, c := range installed.chains {
 		parts = append(parts, fmt.Sprint("chain ", c.Name, rules[c.Name]))
 	}
+
 	for _, set := range installed.sets {
 		elements, err := conn.GetSetElements(set)
 		if err != nil {
@@ -166,6 +170,7 @@ func tableFingerprint(conn *nftables.Conn) (string, error) {
 		}
 		parts = append(parts, fmt.Sprintf("set %s %d", set.Name, len(elements)))
 	}
+
 	slices.Sort(parts)
 	return fmt.Sprint(parts), nil
 }
@@ -185,6 +190,7 @@ func differsOnlyInPods(a, b Packets) bool {
 			p.Peers[i].Offers = nil
 			p.Peers[i].Opened = allowedCIDRsWithoutPods(p.Peers[i].Opened)
 		}
+
 		return p
 	}
 	return reflect.DeepEqual(withoutPods(a), withoutPods(b))
@@ -292,20 +298,24 @@ func (s *tableSyncer) saveCounts(conn *nftables.Conn, want Packets) {
 func (s *tableSyncer) dropCounts(conn *nftables.Conn) map[string]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	out := map[string]uint64{}
 	for peer, n := range s.savedCounts {
 		out[peer] = n
 	}
+
 	objects, err := conn.GetObjects(tunnelTable())
 	if err != nil {
 		return out // no table
 	}
+
 	counts := map[string]uint64{}
 	for _, o := range objects {
 		if c, ok := o.(*nftables.CounterObj); ok {
 			counts[c.Name] = c.Packets
 		}
 	}
+
 	out[""] += counts[unattributedCounter]
 	for i, peer := range s.peers {
 		out[peer] += counts[refusedCounter(i)]

@@ -26,26 +26,31 @@ func (b *tableBuilder) addTenantNetworkChains() {
 	if !slices.ContainsFunc(b.packets.Peers, func(p PacketPeer) bool { return len(p.TenantNetworks) > 0 }) {
 		return
 	}
+
 	requests := b.addChain("tenant-networks", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAfterHomeAddresses)
 	replies := b.addChain("tenant-replies", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityAfterSNAT)
 	forward := b.addChain("tenant-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, priorityFilter) // after the DNAT of Services
 	output := b.addChain("tenant-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityFilter)
 	b.addRule(output, matchEstablished(), []expr.Any{accept()}) // ICMP errors about replies
+
 	for _, link := range append([]string{b.packets.Underlay}, b.packets.Devices...) {
 		if link != "" { // the sender's node has checked the packet, or the chain of its peer will
 			b.addRule(requests, fromLink(link), []expr.Any{accept()})
 			b.addRule(forward, fromLink(link), []expr.Any{accept()})
 		}
 	}
+
 	for i, p := range b.packets.Peers {
 		if len(p.TenantNetworks) == 0 {
 			continue
 		}
+
 		rewrite := b.addChain(fmt.Sprintf("tenant-networks-%d", i), "", nil, 0)
 		var except []netip.Prefix
 		for _, n := range p.TenantNetworks {
 			except = append(except, n.Except...)
 		}
+
 		for _, f := range families() {
 			exceptSet := fmt.Sprintf("except-%d-%s", i, f.name)
 			b.addIntervalSet(exceptSet, f, except)
@@ -55,6 +60,7 @@ func (b *tableBuilder) addTenantNetworkChains() {
 				[]expr.Any{f.loadSource(1), lookup(openTwinSet(i, f)), &expr.Verdict{Kind: expr.VerdictJump, Chain: rewrite.Name}})
 			b.addRule(rewrite, f.match(), []expr.Any{f.loadDestination(1), lookupFamily("remote", f), &expr.Verdict{Kind: expr.VerdictReturn}})
 		}
+
 		for _, n := range p.TenantNetworks {
 			f := familyOf(n.As.Addr())
 			b.addRule(rewrite, f.matchCIDR(f.loadDestination(1), n.Range), f.storePrefix(f.daddr, n.As), []expr.Any{accept()})

@@ -18,6 +18,7 @@ func observe() (Config, error) {
 	if err != nil {
 		return c, fmt.Errorf("list links: %w", err)
 	}
+
 	names := map[int]string{}
 	for _, l := range links {
 		names[l.Attrs().Index] = l.Attrs().Name
@@ -28,6 +29,7 @@ func observe() (Config, error) {
 			}
 		}
 	}
+
 	if err := c.observeRoutes(names); err != nil {
 		return c, err
 	}
@@ -41,6 +43,7 @@ func linkOf(l netlink.Link) Link {
 		out.Local, _ = netip.AddrFromSlice(v.SrcAddr)
 		out.Local = out.Local.Unmap()
 	}
+
 	out.Dummy = isDummy(l)
 	if l.Attrs().Flags&net.FlagUp == 0 {
 		out.MTU = 0 // makes Diff add the link again, which brings it up
@@ -53,28 +56,34 @@ func (c *Config) observeLink(l netlink.Link) error {
 	if err != nil {
 		return fmt.Errorf("list addresses of %s: %w", l.Attrs().Name, err)
 	}
+
 	for _, a := range addrs {
 		if p, ok := prefixOf(a.IPNet); ok && (a.Flags&unix.IFA_F_PERMANENT != 0) && !isAutoLinkLocal(l, p) {
 			c.Addresses = append(c.Addresses, Address{l.Attrs().Name, p})
 		}
 	}
+
 	if l.Attrs().Name != underlayLink {
 		return nil
 	}
+
 	fdb := map[string]netip.Addr{}
 	entries, err := netlink.NeighList(l.Attrs().Index, unix.AF_BRIDGE)
 	if err != nil {
 		return fmt.Errorf("list the forwarding entries of %s: %w", underlayLink, err)
 	}
+
 	for _, e := range entries {
 		if a, ok := netip.AddrFromSlice(e.IP); ok {
 			fdb[e.HardwareAddr.String()] = a.Unmap()
 		}
 	}
+
 	neighbors, err := netlink.NeighList(l.Attrs().Index, netlink.FAMILY_ALL)
 	if err != nil {
 		return fmt.Errorf("list the neighbors on %s: %w", underlayLink, err)
 	}
+
 	for _, n := range neighbors {
 		if a, ok := netip.AddrFromSlice(n.IP); ok && n.State&unix.NUD_PERMANENT != 0 && n.Family != unix.AF_BRIDGE {
 			mac := n.HardwareAddr.String()
@@ -109,11 +118,13 @@ func (c *Config) observeRoutes(names map[int]string) error {
 		if err != nil {
 			return fmt.Errorf("list routes: %w", err)
 		}
+
 		for _, r := range routes {
 			dst, ok := prefixOf(r.Dst)
 			if !ok {
 				continue
 			}
+
 			out := Route{Table: r.Table, Dst: dst, Link: names[r.LinkIndex], MTU: r.MTU, Metric: r.Priority}
 			if r.Type == unix.RTN_BLACKHOLE {
 				// IPv6 reports the loopback link
@@ -129,6 +140,7 @@ func (c *Config) observeRoutes(names map[int]string) error {
 			c.Routes = append(c.Routes, out)
 		}
 	}
+
 	return nil
 }
 
@@ -138,10 +150,12 @@ func (c *Config) observeRules() error {
 		if v6 {
 			family = netlink.FAMILY_V6
 		}
+
 		rules, err := netlink.RuleList(family)
 		if err != nil {
 			return fmt.Errorf("list rules: %w", err)
 		}
+
 		for _, r := range rules {
 			isCurrent := r.Priority >= priorityInbound &&
 				r.Priority <= priorityMain
@@ -151,5 +165,6 @@ func (c *Config) observeRules() error {
 			}
 		}
 	}
+
 	return nil
 }

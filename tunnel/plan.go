@@ -72,14 +72,17 @@ func Plan(t Topology, underlayMTU int) Config {
 	if len(t.Peers) == 0 || i < 0 || len(t.Nodes[i].Addrs) == 0 {
 		return Config{}
 	}
+
 	p.self = t.Nodes[i]
 	p.topo.Peers, p.config.LeftOut = filterConflictingCIDRs(t)
 	p.planLinks()
 	p.planDNSLink()
+
 	for _, peer := range p.topo.Peers {
 		p.planBlackholeRoutes(peer)
 		p.planPeerRoutes(peer)
 	}
+
 	p.planInboundRoutes()
 	p.planRules()
 	p.planPackets()
@@ -108,11 +111,13 @@ func (p *planner) planLinks() {
 		if slot.Holder != p.topo.Self || k >= MaxSlots {
 			continue
 		}
+
 		p.heldSlots = append(p.heldSlots, k)
 		name := DeviceName(k)
 		p.config.Links = append(p.config.Links, Link{Name: name, MTU: InnerMTU(p.underlayMTU, p.self.Addrs)})
 		p.config.Addresses = append(p.config.Addresses,
 			Address{name, netip.PrefixFrom(SlotAddr(p.topo.ClusterID, k), 128)}, Address{name, placeholderAddr()})
+
 		d := Device{Link: name, Slot: k, Key: slot.PrivateKey, Port: p.topo.Port + uint16(k)}
 		for _, peer := range p.topo.Peers {
 			if k < len(peer.Slots) {
@@ -121,13 +126,16 @@ func (p *planner) planLinks() {
 		}
 		p.config.Devices = append(p.config.Devices, d)
 	}
+
 	if len(p.topo.Nodes) < 2 {
 		return
 	}
+
 	local := p.self.Addrs[0]
 	p.config.Links = append(p.config.Links, Link{Name: underlayLink, VXLAN: true, MTU: p.vxlanMTU(), Local: local})
 	p.config.Addresses = append(p.config.Addresses, Address{underlayLink, netip.PrefixFrom(linkLocal(local), 64)},
 		Address{underlayLink, placeholderAddr()})
+
 	for _, n := range p.topo.Nodes {
 		outer, ok := p.vxlanEndpoint(n)
 		if !ok || n.Name == p.topo.Self {
@@ -204,10 +212,12 @@ func (p *planner) planPeerRoutes(peer Peer) {
 			})
 		}
 	}
+
 	usable := p.usableSlots(peer)
 	if len(usable) == 0 {
 		return
 	}
+
 	preferred := usable[0]
 	for _, k := range usable {
 		if slices.Contains(p.heldSlots, k) {
@@ -215,6 +225,7 @@ func (p *planner) planPeerRoutes(peer Peer) {
 			break
 		}
 	}
+
 	for _, m := range peer.Remote {
 		p.planRouteViaSlot(peer, m.As, tableMain, preferred)
 		for k := range p.sharedSlotCount(peer) {
@@ -235,6 +246,7 @@ func (p *planner) planRouteViaSlot(peer Peer, dst netip.Prefix, table, slot int)
 	if peer.MTU > 0 {
 		r.MTU = peer.MTU
 	}
+
 	if slices.Contains(p.heldSlots, slot) {
 		r.Link = DeviceName(slot)
 		r.MTU = min(r.MTU, InnerMTU(p.underlayMTU, p.self.Addrs))
@@ -337,15 +349,18 @@ func aliasOf(local []address.Alias, subnet netip.Prefix) (netip.Prefix, bool) {
 		if m.Range == m.As || !m.Range.Contains(subnet.Addr()) || m.Range.Bits() > subnet.Bits() {
 			continue
 		}
+
 		bytes := subnet.Addr().AsSlice()
 		as := m.As.Addr().AsSlice()
 		for bit := range m.As.Bits() {
 			mask := byte(0x80 >> (bit % 8))
 			bytes[bit/8] = bytes[bit/8]&^mask | as[bit/8]&mask
 		}
+
 		a, ok := netip.AddrFromSlice(bytes)
 		return netip.PrefixFrom(a, subnet.Bits()), ok
 	}
+
 	return netip.Prefix{}, false
 }
 
@@ -354,11 +369,13 @@ func (p *planner) planRules() {
 	for _, peer := range p.topo.Peers {
 		slots = max(slots, p.sharedSlotCount(peer))
 	}
+
 	for _, v6 := range []bool{false, true} {
 		p.config.Rules = append(p.config.Rules, Rule{Priority: priorityMain, IPv6: v6, Table: tableMain})
 		for _, k := range p.heldSlots {
 			p.config.Rules = append(p.config.Rules, Rule{Priority: priorityInbound + k, IPv6: v6, From: DeviceName(k), Table: tableInbound})
 		}
+
 		for k := range slots {
 			if slots > 1 {
 				p.config.Rules = append(p.config.Rules,
@@ -373,15 +390,18 @@ func (p *planner) planPackets() {
 	if len(p.topo.Nodes) > 1 {
 		out.Underlay = underlayLink
 	}
+
 	for _, n := range p.topo.Nodes {
 		if p.topo.Told && len(p.topo.Pods) == 0 {
 			out.Nodes = append(out.Nodes, n.Addrs...)
 		}
 	}
+
 	for _, k := range p.heldSlots {
 		out.Devices = append(out.Devices, DeviceName(k))
 		out.Self = append(out.Self, SlotAddr(p.topo.ClusterID, k))
 	}
+
 	for _, peer := range p.topo.Peers {
 		pp := PacketPeer{
 			Name: peer.Name, Reachable: peer.Reachable, Ports: peer.Ports, Services: peer.Services, Twins: peer.Twins,
@@ -390,12 +410,15 @@ func (p *planner) planPackets() {
 			Slots: p.sharedSlotCount(peer), First: p.topo.ClusterID < peer.ClusterID,
 			SlotRange: netip.PrefixFrom(SlotAddr(peer.ClusterID, 0), 64).Masked(),
 		}
+
 		for _, m := range peer.Remote {
 			pp.Remote = append(pp.Remote, m.As)
 		}
+
 		if len(p.heldSlots) > 0 {
 			pp.Doors = peer.Doors
 		}
+
 		for _, m := range peer.Local {
 			if m.Range.IsSingleIP() && m.Range.Addr() == p.topo.API.Service.Addr() {
 				pp.API = m.As.Addr()
@@ -403,9 +426,11 @@ func (p *planner) planPackets() {
 			}
 			pp.Translate = append(pp.Translate, p.nodeAliases(m, pp.Doors)...)
 		}
+
 		for _, o := range peer.Opened {
 			pp.Opened = append(pp.Opened, PacketAllowedCIDR{o.As, p.nodeAliases(o.Alias, nil), o.Reachable, o.Ports})
 		}
+
 		p.planNetworks(peer, &pp)
 		out.Peers = append(out.Peers, pp)
 	}
@@ -419,12 +444,14 @@ func (p *planner) nodeAliases(m address.Alias, external []AllowedPort) []address
 	if m.Range == m.As {
 		return nil
 	}
+
 	if p.isTransitCIDR(m.Range) {
 		if len(p.heldSlots) == 0 {
 			return nil
 		}
 		return []address.Alias{m} // the gateway forwards transit traffic with its own address
 	}
+
 	translateAll := len(p.self.PodCIDRs) == 0 && len(p.heldSlots) > 0
 	if p.topo.Told {
 		translateAll = !p.self.Gateway // no packets for pods of other nodes pass here
@@ -432,6 +459,7 @@ func (p *planner) nodeAliases(m address.Alias, external []AllowedPort) []address
 	if translateAll {
 		return []address.Alias{m}
 	}
+
 	own := p.nodePrefixes(p.self)
 	subnets := slices.Clone(own)
 	last := netip.Addr{}
@@ -442,6 +470,7 @@ func (p *planner) nodeAliases(m address.Alias, external []AllowedPort) []address
 		}
 		last = d.Addr
 	}
+
 	var out []address.Alias
 	for _, subnet := range subnets {
 		if alias, ok := aliasOf([]address.Alias{m}, subnet); ok {

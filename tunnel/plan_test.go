@@ -21,12 +21,14 @@ func (c Config) String() string {
 	for _, change := range Diff(Config{}, c) {
 		fmt.Fprintln(&b, change)
 	}
+
 	for _, d := range c.Devices {
 		fmt.Fprintf(&b, "wg set %s listen-port %d private-key %x…\n", d.Link, d.Port, d.Key[:2])
 		for _, p := range d.Peers {
 			fmt.Fprintf(&b, "wg set %s peer %x… (%s) endpoint %s allowed-ips %s\n", d.Link, p.Key[:2], p.Peer, p.Endpoint, p.Allowed)
 		}
 	}
+
 	p := c.Packets
 	fmt.Fprintf(&b, "nft: devices %s, underlay %q, own %s, self %s, api %s port %d\n", p.Devices, p.Underlay, p.Own,
 		p.Self, p.API, p.APIPort)
@@ -37,6 +39,7 @@ func (c Config) String() string {
 			fmt.Fprintf(&b, "nft: peer %s sees %s as %s\n", q.Name, m.Range, m.As)
 		}
 	}
+
 	return b.String()
 }
 
@@ -170,6 +173,7 @@ func TestPlan_RoutesFitTheirLinks(t *testing.T) {
 					for _, l := range c.Links {
 						linkMTU[l.Name] = l.MTU
 					}
+
 					for _, r := range c.Routes {
 						if r.MTU > linkMTU[r.Link] {
 							t.Errorf("underlay %d, peer %d: %s is larger than its link's %d", underlay, mtu, r, linkMTU[r.Link])
@@ -196,6 +200,7 @@ func TestDiff(t *testing.T) {
 		for _, c := range changes {
 			fmt.Fprintln(&b, c)
 		}
+
 		files[name] = b.String()
 		if !slices.IsSortedFunc(changes, func(a, b Change) int {
 			return strings.Compare(fmt.Sprint(!a.Add), fmt.Sprint(!b.Add)) // additions sort first
@@ -230,6 +235,7 @@ func TestDiff_Converges(t *testing.T) {
 			all = append(all, Plan(topology(self), 1500))
 		}
 	}
+
 	all = append(all, Config{})
 	for _, have := range all {
 		for _, want := range all {
@@ -266,6 +272,7 @@ func simulateChanges(have Config, changes []Change) Config {
 			c.Rules = replaceOrDelete(c.Rules, item, change.Add, func(o Rule) bool { return o == item })
 		}
 	}
+
 	return c
 }
 

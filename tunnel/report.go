@@ -31,20 +31,25 @@ func (e *Engine) Report() report.Tunnel {
 	planned := e.planned
 	devices := e.devices
 	e.mu.Unlock()
+
 	r := report.Tunnel{Repairs: status.repairs, LastRoundUnix: status.startTime.Unix(),
 		TookMicros: status.duration.Microseconds(), Peers: e.Peers()}
 	if status.err != nil {
 		r.LastError = status.err.Error()
 	}
+
 	for _, l := range status.observed.Links {
 		r.Links = append(r.Links, l.String())
 	}
+
 	for _, route := range status.observed.Routes {
 		r.Routes = append(r.Routes, route.String())
 	}
+
 	for _, rule := range status.observed.Rules {
 		r.Rules = append(r.Rules, rule.String())
 	}
+
 	for _, c := range Diff(status.observed, planned) {
 		if c.Add {
 			r.Missing = append(r.Missing, c.String())
@@ -52,9 +57,11 @@ func (e *Engine) Report() report.Tunnel {
 			r.Extra = append(r.Extra, c.Item.String())
 		}
 	}
+
 	for _, p := range planned.Packets.Peers {
 		r.Reachable += len(p.Reachable)
 	}
+
 	r.LeftOut = planned.LeftOut
 	for _, d := range devices {
 		r.Kernel = r.Kernel || d.Kernel()
@@ -62,6 +69,7 @@ func (e *Engine) Report() report.Tunnel {
 		r.Refused = append(r.Refused, report.Refused{Reason: report.ByHandshake, Packets: refused.Handshakes},
 			report.Refused{Reason: report.BySource, Packets: refused.Sources}, report.Refused{Reason: report.ByData, Packets: refused.Data})
 	}
+
 	r.Refused = append(r.Refused, e.refusedByFilter()...)
 	return r
 }
@@ -72,17 +80,20 @@ func (e *Engine) ForwardDrops() []report.ForwardDrop {
 	e.mu.Lock()
 	planned := e.planned
 	e.mu.Unlock()
+
 	var links []string
 	for _, l := range planned.Links {
 		if !l.Dummy {
 			links = append(links, l.Name)
 		}
 	}
+
 	ipv6 := slices.ContainsFunc(planned.Packets.Own, func(p netip.Prefix) bool { return p.Addr().Is6() })
 	chains, err := firewall.Dropping(links, ipv6)
 	if err != nil {
 		e.opts.Log.Warn("cannot check the firewall's forward policy", zap.Error(err))
 	}
+
 	var out []report.ForwardDrop
 	for _, c := range chains {
 		out = append(out, report.ForwardDrop{Chain: c.Name, Commands: c.AcceptCommands(linkPrefix)})
@@ -126,9 +137,11 @@ func (e *Engine) PathMTU(peer string, slot int) int {
 	e.mu.Lock()
 	d := e.devices[DeviceName(slot)]
 	e.mu.Unlock()
+
 	if d == nil {
 		return 0
 	}
+
 	for _, p := range e.Peers() {
 		if to, err := netip.ParseAddrPort(p.Endpoint); err == nil && p.Peer == peer && p.Slot == slot {
 			mtu, err := d.PathMTU(to)
@@ -138,6 +151,7 @@ func (e *Engine) PathMTU(peer string, slot int) int {
 			return mtu
 		}
 	}
+
 	return 0
 }
 
@@ -145,23 +159,28 @@ func (e *Engine) PathMTU(peer string, slot int) int {
 func (e *Engine) Peers() []report.Peer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if time.Since(e.stats.at) < statsTTL {
 		return e.stats.peers
 	}
+
 	var out []report.Peer
 	for _, d := range e.planned.Devices {
 		have, err := e.wg.Device(d.Link)
 		if err != nil {
 			continue // the next reconcile reports the error
 		}
+
 		names := map[wgtypes.Key]string{}
 		for _, p := range d.Peers {
 			names[p.activeKey(have.Peers)] = p.Peer
 		}
+
 		for _, p := range have.Peers {
 			if names[p.PublicKey] == "" {
 				continue
 			}
+
 			report := report.Peer{
 				Peer: names[p.PublicKey], Slot: d.Slot, PublicKey: p.PublicKey.String(), Handshake: p.LastHandshakeTime,
 				RxBytes: uint64(p.ReceiveBytes), TxBytes: uint64(p.TransmitBytes),
@@ -172,6 +191,7 @@ func (e *Engine) Peers() []report.Peer {
 			out = append(out, report)
 		}
 	}
+
 	e.stats = cachedStats{time.Now(), out}
 	return out
 }

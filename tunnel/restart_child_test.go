@@ -25,6 +25,7 @@ func listenIdle() (*idleConns, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := &idleConns{accepted: make(chan net.Conn, 64)}
 	go func() {
 		for {
@@ -72,6 +73,7 @@ func (c *idleConns) do(step string, to netip.AddrPort) error {
 	case "confirm":
 		return forEachConn(c.server, receiveByte)
 	}
+
 	return fmt.Errorf("unknown step %q", step)
 }
 

@@ -36,11 +36,13 @@ func TestRestartKeepsIdleConnections(t *testing.T) {
 			if row.setup != nil {
 				row.setup(w)
 			}
+
 			w.dialIdle(w.clusters[0], w.clusters[1], row.as)
 			w.dialIdle(w.clusters[1], w.clusters[0], row.as)
 			if row.whileDown != nil {
 				row.whileDown(w)
 			}
+
 			for _, c := range w.clusters {
 				for j := range c.nodes {
 					c.restartAgent(j)
@@ -73,11 +75,13 @@ func TestRestartKeepsIdleShortcuts(t *testing.T) {
 		}
 		w.applyTopologies()
 	}
+
 	far.topo.Peers[0].Opened = []AllowedCIDR{{Alias: shortcut, Reachable: []netip.Addr{far.podAddr(0), far.podAddr(1)}}}
 	route(toFar)
 	for j, client := range west.pods {
 		client.idle("dial", mapAddr(far.podAddr(j), shortcut.Range, shortcut.As))
 	}
+
 	route(toHome)
 	far.restartAgent(0)
 	route(toFar)
@@ -105,6 +109,7 @@ func (c *cluster) restartAgent(j int) {
 	if failure != "" {
 		n.t.Fatal(failure)
 	}
+
 	clear(starting.Slots)
 	n.setTopology(starting)
 	n.setTopology(c.nodeTopology(j))
@@ -163,6 +168,7 @@ func addHairpin(w *testNetwork) {
 	home.topo.Peers[0].Doors = []AllowedPort{{server, unix.IPPROTO_TCP, idlePort}}
 	peer.topo.Peers[0].Remote = append(peer.topo.Peers[0].Remote, hairpin)
 	w.applyTopologies()
+
 	for range 20 { // with two gateways, the source port decides the path
 		peer.pods[0].idle("dial", mapAddr(server, hairpin.Range, hairpin.As))
 	}
@@ -181,6 +187,7 @@ func addExternalEndpoint(w *testNetwork) {
 	if _, err := server.out.ReadString('\n'); err != nil {
 		w.t.Fatal(err)
 	}
+
 	w.external = append(w.external, server)
 	home.topo.Peers[0].Local = append(home.topo.Peers[0].Local, external)
 	home.topo.Peers[0].Doors = []AllowedPort{{external.Range.Addr(), unix.IPPROTO_TCP, idlePort}}

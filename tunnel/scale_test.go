@@ -28,18 +28,21 @@ func manyPeersTopology(peers, slots, reachable int) Topology {
 			key := sha256.Sum256(fmt.Append(nil, i, k))
 			p.Slots = append(p.Slots, PeerSlot{PublicKey: key})
 		}
+
 		as := netip.PrefixFrom(netip.AddrFrom4([4]byte{11 + byte(i/64), byte(4 * i), 0, 0}), 16)
 		nodes := netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64 + byte(i/250), byte(i % 250), 0}), 24)
 		p.Remote = []address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"), As: as},
 			{Range: netip.MustParsePrefix("192.0.2.0/24"), As: nodes}}
 		p.Local = []address.Alias{{Range: netip.MustParsePrefix("10.1.0.0/16"),
 			As: netip.PrefixFrom(netip.AddrFrom4([4]byte{99, byte(i), 0, 0}), 16)}}
+
 		p.Reachable = nil
 		for j := range reachable {
 			p.Reachable = append(p.Reachable, netip.AddrFrom4([4]byte{10, 1, byte(j / 200), byte(j%200 + 1)}))
 		}
 		t.Peers = append(t.Peers, p)
 	}
+
 	return t
 }
 
@@ -67,6 +70,7 @@ func TestManyPeers(t *testing.T) {
 			n.setTopology(topo)
 			var churn sync.WaitGroup
 			defer churn.Wait()
+
 			churn.Go(func() { n.churnNftables(10) })
 			const added = "10.1.77.7"
 			topo.Peers[17].Reachable = append(topo.Peers[17].Reachable, netip.MustParseAddr(added))
@@ -99,6 +103,7 @@ func BenchmarkManyPeers(b *testing.B) {
 				topo.Peers[17].Reachable = append(topo.Peers[17].Reachable, netip.MustParseAddr("10.1.77.7"))
 				start = time.Now()
 				n.setTopology(topo)
+
 				update += time.Since(start)
 				var churn sync.WaitGroup
 				churn.Go(func() { n.churnNftables(50) })
@@ -107,6 +112,7 @@ func BenchmarkManyPeers(b *testing.B) {
 				busy += micros
 				_ = n.in.Close() // stops the node
 			}
+
 			runs := float64(b.N)
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(float64(setup.Milliseconds())/runs, "setup-ms")

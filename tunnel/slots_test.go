@@ -21,9 +21,11 @@ func (p *process) captured(set string) []int {
 			} `json:"set"`
 		} `json:"nftables"`
 	}
+
 	if err := json.Unmarshal([]byte(p.command("nft", "-j", "list", "set", "inet", "capture", set)), &out); err != nil {
 		p.t.Fatal(err)
 	}
+
 	var values []int
 	for _, part := range out.Nftables {
 		for _, e := range part.Set.Elem {
@@ -34,6 +36,7 @@ func (p *process) captured(set string) []int {
 			values = append(values, value)
 		}
 	}
+
 	slices.Sort(values)
 	return values
 }
@@ -59,6 +62,7 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 				add rule inet capture after oifname %[1]q tcp dport %[2]d tcp flags == syn add @flows { tcp sequence }
 				add rule inet capture after oifname %[1]q tcp dport %[2]d add @sent { tcp sport }`, DeviceName(k), podPort))
 		}
+
 		const calls = 60
 		for i := range calls {
 			family := i / 2 % 2
@@ -72,6 +76,7 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 				t.Errorf("%s does not answer: %s", target, got)
 			}
 		}
+
 		total := 0
 		for k, n := range a.nodes {
 			sent := n.captured("sent")
@@ -79,6 +84,7 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 			if !slices.Equal(sent, received) {
 				t.Errorf("slot %d of %s: requests left from ports %v, replies arrived for ports %v", k, a.id, sent, received)
 			}
+
 			// Flows are counted by their initial sequence number, because flows of different addresses share ports.
 			flows := len(n.captured("flows"))
 			if flows < calls/5 {
@@ -86,6 +92,7 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 			}
 			total += flows
 		}
+
 		if total != calls {
 			t.Errorf("%d of %d flows were seen", total, calls)
 		}
@@ -100,6 +107,7 @@ func TestSlots_Move(t *testing.T) {
 	a := w.clusters[0]
 	b := w.clusters[1]
 	w.checkConnectivity(a, b, aliasAll)
+
 	for _, holders := range [][2]int{{0, 0}, {1, 1}, {1, 0}} {
 		for k, node := range holders {
 			a.topo.Slots[k].Holder = a.topo.Nodes[node].Name
@@ -120,15 +128,18 @@ func TestSlots_MoveKeepsClosingConnections(t *testing.T) {
 	w.join(aliasAll, 1)
 	a := w.clusters[0]
 	b := w.clusters[1]
+
 	for _, n := range a.nodes {
 		n.command("nft", `add table inet proxy; add chain inet proxy forward { type filter hook forward priority 0; }
 			add rule inet proxy forward ct state invalid drop`)
 	}
+
 	a.pods[0].idle("dial", mapAddr(b.podAddr(0), b.cidrs()[0], aliasAll(b, a, b.cidrs()[0])))
 	a.topo.Slots[0].Holder = a.topo.Nodes[1].Name
 	for j, n := range a.nodes {
 		n.setTopology(a.nodeTopology(j))
 	}
+
 	w.checkConnectivity(a, b, aliasAll)
 	b.pods[0].idle("close", netip.IPv4Unspecified())
 	a.pods[0].idle("closed", netip.IPv4Unspecified())
@@ -146,11 +157,13 @@ func TestAPI_TwoGateways(t *testing.T) {
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, service)
 	b.topo.API = API{Service: netip.MustParseAddrPort("10.96.0.1:443"),
 		Endpoints: []netip.AddrPort{netip.AddrPortFrom(b.nodeAddr(1), podPort)}}
+
 	for _, c := range w.clusters {
 		for j, n := range c.nodes {
 			n.setTopology(c.nodeTopology(j))
 		}
 	}
+
 	for i := range 32 {
 		if got := a.pods[i%2].call(probeRequest{"tcp", netip.AddrPortFrom(service.As.Addr(), 443), 10,
 			false}); strings.HasPrefix(got, "error") {

@@ -31,10 +31,12 @@ func applySysctls(dir string, want Config) error {
 			errs = append(errs, fmt.Errorf("set %s to %s: %w", file, value, err))
 		}
 	}
+
 	for _, l := range want.Links {
 		set("2", "ipv4", "conf", l.Name, "rp_filter") // loose: a request and its reply may use different slots
 		set("0", "ipv6", "conf", l.Name, "accept_ra")
 	}
+
 	if len(want.Links) > 0 {
 		set("1", "ipv4", "ip_forward")
 		if slices.ContainsFunc(want.Packets.Own, func(p netip.Prefix) bool { return p.Addr().Is6() }) {

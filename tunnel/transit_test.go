@@ -26,31 +26,37 @@ func TestTransit(t *testing.T) {
 			}
 			keepOnlyPeer(a, home)
 			keepOnlyPeer(c, home)
+
 			atHome := aliasAll(c, home, c.podCIDR)
 			transit := alias(atHome.String(), "100.120.0.0/16")
 			a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, transit)
 			toA := slices.IndexFunc(home.topo.Peers, func(p Peer) bool { return p.Name == a.id })
 			home.topo.Peers[toA].Local = append(home.topo.Peers[toA].Local, transit)
+
 			const tcp = 6
 			for j := range c.pods {
 				home.topo.Peers[toA].Doors = append(home.topo.Peers[toA].Doors,
 					AllowedPort{mapAddr(c.podAddr(j), c.podCIDR, atHome), tcp, podPort})
 			}
+
 			for _, cluster := range w.clusters {
 				for j, n := range cluster.nodes {
 					n.setTopology(cluster.nodeTopology(j))
 				}
 			}
+
 			var nodes []string
 			for j := range home.nodes {
 				nodes = append(nodes, mapAddr(home.nodeAddr(j), home.cidrs()[2], aliasAll(home, c, home.cidrs()[2])).String())
 			}
+
 			for i, pod := range a.pods {
 				for j := range c.pods {
 					to := mapAddr(mapAddr(c.podAddr(j), c.podCIDR, atHome), transit.Range, transit.As)
 					if got := pod.call(probeRequest{"tcp", netip.AddrPortFrom(to, podPort), 3000, false}); !slices.Contains(nodes, got) {
 						t.Errorf("pod %d to pod %d at %s: got source %s, want one of %v", i, j, to, got, nodes)
 					}
+
 					for _, closed := range []probeRequest{{"tcp", netip.AddrPortFrom(to, podPort+1), 10, true},
 						{"udp", netip.AddrPortFrom(to, podPort), 10, true}} {
 						if got := pod.call(closed); !strings.HasPrefix(got, "error") {

@@ -23,6 +23,7 @@ func removeLegacyLinks(want Config, log *zap.Logger) error {
 	if err := removeDeviceState(legacyDeviceName); err != nil {
 		log.Warn("failed to remove the counters and sockets of an earlier release", zap.Error(err))
 	}
+
 	for _, c := range legacyChanges(have, want) {
 		if l, ok := c.Item.(Link); ok && l.VXLAN {
 			if err := preserveMasqueraded(have.Routes); err != nil {
@@ -33,6 +34,7 @@ func removeLegacyLinks(want Config, log *zap.Logger) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -46,6 +48,7 @@ func legacyChanges(have, want Config) []Change {
 			blackholes = append(blackholes, Change{Add: true, Item: r})
 		}
 	}
+
 	for _, l := range have.Links {
 		switch {
 		case !isLegacyLink(l.Name) || l.Dummy:
@@ -55,5 +58,6 @@ func legacyChanges(have, want Config) []Change {
 			devices = append(devices, Change{Item: l})
 		}
 	}
+
 	return slices.Concat(blackholes, devices, underlay)
 }

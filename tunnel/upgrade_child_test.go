@@ -38,6 +38,7 @@ func (a *legacyAgent) handle(command string, log *zap.Logger) (err error) {
 	if err := json.Unmarshal([]byte(command), &step); err != nil {
 		return err
 	}
+
 	want := Plan(step.Topology, defaultMTU)
 	switch step.Action {
 	case stopLegacy:
@@ -46,17 +47,21 @@ func (a *legacyAgent) handle(command string, log *zap.Logger) (err error) {
 	case interrupt:
 		return removeLegacyLinks(want, log)
 	}
+
 	if a.engine, err = New(Options{Log: log, Userspace: true}); err != nil {
 		return err
 	}
+
 	data, err := json.Marshal(want)
 	if err != nil {
 		return err
 	}
+
 	var legacy Config
 	if err := json.Unmarshal([]byte(strings.ReplaceAll(string(data), linkPrefix, "spillway")), &legacy); err != nil {
 		return err
 	}
+
 	legacy.Routes = slices.DeleteFunc(legacy.Routes, func(r Route) bool { return r.Blackhole })
 	legacy.Packets.Uplink = "eth0"
 	return a.apply(legacy)
@@ -73,6 +78,7 @@ func (a *legacyAgent) apply(c Config) error {
 			errs = append(errs, netlink.LinkAddAltName(vxlan, underlayLink)) // applyNeighbor looks it up by this name
 		}
 	}
+
 	for _, d := range c.Devices {
 		_, err := syncDevice(a.engine.wg, d, map[wgtypes.Key]configuredEndpoint{})
 		errs = append(errs, err)
@@ -111,6 +117,7 @@ func runEchoStream(conn net.Conn, results chan<- error) {
 		if err == nil {
 			_, err = io.ReadFull(reader, payload)
 		}
+
 		select {
 		case results <- err:
 		default:

@@ -39,6 +39,7 @@ func TestUpgradeReplacesLinks(t *testing.T) {
 					w.checkStreams(fmt.Sprintf("after the upgrade of node %d of %s", j, c.id))
 				}
 			}
+
 			w.checkConnectivity(w.clusters[0], w.clusters[1], aliasAll)
 			for _, c := range w.clusters {
 				for j, n := range c.nodes {
@@ -99,11 +100,13 @@ func newLegacyNetwork(t *testing.T, slots int) *testNetwork {
 	b := w.clusters[1]
 	a.topo = w.topology(a, aliasAll, slots)
 	b.topo = w.topology(b, aliasAll, slots)
+
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, service)
 	b.topo.API = API{Service: netip.MustParseAddrPort("10.96.0.1:443"),
 		Endpoints: []netip.AddrPort{netip.AddrPortFrom(b.nodeAddr(1), podPort)}}
+
 	for _, c := range w.clusters {
 		c.topo.Answer = []netip.Addr{netip.MustParseAddr("169.254.83.53"), netip.MustParseAddr("fd53::53")}
 		for j, n := range c.nodes {
@@ -115,6 +118,7 @@ func newLegacyNetwork(t *testing.T, slots int) *testNetwork {
 			n.runUpgradeStep(startLegacy, c.nodeTopology(j))
 		}
 	}
+
 	return w
 }
 
@@ -128,6 +132,7 @@ func (w *testNetwork) upgradeNode(c *cluster, j int, killed bool) {
 		n.runUpgradeStep(interrupt, starting)
 		w.probeIsolation(c, j)
 	}
+
 	n.setTopology(starting)
 	w.probeIsolation(c, j)
 	n.setTopology(c.nodeTopology(j))

@@ -78,15 +78,18 @@ func (s linkMTUs) update(m syscall.NetlinkMessage) bool {
 	if (m.Header.Type != unix.RTM_NEWLINK && m.Header.Type != unix.RTM_DELLINK) || len(m.Data) < unix.SizeofIfInfomsg {
 		return false
 	}
+
 	link := nl.DeserializeIfInfomsg(m.Data).Index
 	if m.Header.Type == unix.RTM_DELLINK {
 		delete(s, link)
 		return false
 	}
+
 	attributes, err := nl.ParseRouteAttr(m.Data[unix.SizeofIfInfomsg:])
 	if err != nil {
 		return false
 	}
+
 	for _, a := range attributes {
 		if a.Attr.Type == unix.IFLA_MTU && len(a.Value) == 4 {
 			mtu := binary.NativeEndian.Uint32(a.Value)
@@ -95,6 +98,7 @@ func (s linkMTUs) update(m syscall.NetlinkMessage) bool {
 			return known && before != mtu
 		}
 	}
+
 	return false
 }
 
@@ -123,5 +127,6 @@ func indicatesDrift(m syscall.NetlinkMessage) bool {
 		}
 		return err != nil
 	}
+
 	return false
 }

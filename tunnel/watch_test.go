@@ -20,6 +20,7 @@ func TestLinkMTUs(t *testing.T) {
 			Data:   append(head.Serialize(), nl.NewRtAttr(unix.IFLA_MTU, nl.Uint32Attr(mtu)).Serialize()...),
 		}
 	}
+
 	known := linkMTUs{2: 9000}
 	for i, row := range []struct {
 		message syscall.NetlinkMessage

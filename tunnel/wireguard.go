@@ -42,6 +42,7 @@ func syncDevice(client *wgctrl.Client, want Device, configured map[wgtypes.Key]c
 	if err != nil {
 		return false, fmt.Errorf("read WireGuard device %s: %w", want.Link, err)
 	}
+
 	var c wgtypes.Config
 	if have.PrivateKey != clampKey(want.Key) {
 		c.PrivateKey = &want.Key
@@ -49,6 +50,7 @@ func syncDevice(client *wgctrl.Client, want Device, configured map[wgtypes.Key]c
 	if port := int(want.Port); have.ListenPort != port {
 		c.ListenPort = &port
 	}
+
 	peers := expandNextKeys(have.Peers, want.Peers)
 	c.Peers = peerChanges(have.Peers, peers, configured)
 	if c.PrivateKey == nil && c.ListenPort == nil && len(c.Peers) == 0 {
@@ -57,6 +59,7 @@ func syncDevice(client *wgctrl.Client, want Device, configured map[wgtypes.Key]c
 	if err := client.ConfigureDevice(want.Link, c); err != nil {
 		return false, fmt.Errorf("configure WireGuard device %s: %w", want.Link, err)
 	}
+
 	for _, p := range peers {
 		configured[p.Key] = configured[p.Key].update(p.Endpoint)
 	}
@@ -148,12 +151,14 @@ func renewSession(client *wgctrl.Client, d Device, p DevicePeer, since time.Time
 	if hasHandshakeSince(have.Peers, p.activeKey(have.Peers), since) {
 		return nil
 	}
+
 	var c []wgtypes.PeerConfig
 	for _, entry := range expandNextKeys(have.Peers, []DevicePeer{p}) {
 		entry.Endpoint = renewalEndpoint(have.Peers, entry)
 		c = append(c, wgtypes.PeerConfig{PublicKey: entry.Key, Remove: true})
 		c = append(c, peerChanges(nil, []DevicePeer{entry}, nil)...)
 	}
+
 	if err := client.ConfigureDevice(d.Link, wgtypes.Config{Peers: c}); err != nil {
 		return fmt.Errorf("renew peer %s on %s: %w", p.Peer, d.Link, err)
 	}

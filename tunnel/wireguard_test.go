@@ -37,6 +37,7 @@ func TestPeerChanges_Endpoint(t *testing.T) {
 			for _, endpoint := range row.configured {
 				endpoints[key] = endpoints[key].update(endpoint)
 			}
+
 			have := wgtypes.Peer{PublicKey: key, Endpoint: net.UDPAddrFromAddrPort(netip.MustParseAddrPort(row.current)),
 				PersistentKeepaliveInterval: keepaliveInterval}
 			changes := peerChanges([]wgtypes.Peer{have},
@@ -78,6 +79,7 @@ func TestRenewalEndpoint(t *testing.T) {
 		other      = "192.0.2.2:51820"
 		relay      = "127.0.0.1:4711"
 	)
+
 	for name, row := range map[string]struct{ configured, seen, want string }{
 		"never seen":                      {configured, "", configured},
 		"seen at the configured endpoint": {configured, configured, configured},
@@ -91,11 +93,13 @@ func TestRenewalEndpoint(t *testing.T) {
 			if row.configured != "" {
 				p.Endpoint = netip.MustParseAddrPort(row.configured)
 			}
+
 			have := []wgtypes.Peer{{PublicKey: wgtypes.Key{2},
 				Endpoint: net.UDPAddrFromAddrPort(netip.MustParseAddrPort("192.0.2.9:1"))}, {PublicKey: wgtypes.Key{1}}}
 			if row.seen != "" {
 				have[1].Endpoint = net.UDPAddrFromAddrPort(netip.MustParseAddrPort(row.seen))
 			}
+
 			got := ""
 			if endpoint := renewalEndpoint(have, p); endpoint.IsValid() {
 				got = endpoint.String()

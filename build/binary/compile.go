@@ -29,11 +29,13 @@ func (c Compilation) Run(ctx context.Context) (string, error) {
 	if c.OS == "windows" {
 		program += ".exe"
 	}
+
 	fmt.Fprintf(os.Stderr, "building %s for %s/%s; the first time takes minutes\n", filepath.Base(c.Package), c.OS, c.Arch)
 	ldflags := fmt.Sprintf("-s -w -buildid= -X %[1]s.version=%[2]s -X %[1]s.commit=%[3]s", versionPackage, c.Version, c.Commit)
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false",
 		"-ldflags", ldflags, "-o", program, c.Package)
 	cmd.Dir = c.Dir
+
 	// Override the user's Go environment, which would affect the result.
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+c.OS, "GOARCH="+c.Arch, "GOFLAGS=", "GOEXPERIMENT=", "GOFIPS140=off",
 		"GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off")

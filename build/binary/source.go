@@ -29,15 +29,18 @@ func ReadSource(ctx context.Context, dir string) (Source, error) {
 		if s.Created, err = parseUnixTime(seconds); err != nil {
 			return Source{}, fmt.Errorf("read timestamp of commit %s: %w", revision, err)
 		}
+
 		changed, err := git(ctx, dir, "status", "--porcelain", "--untracked-files=no")
 		if err != nil {
 			return Source{}, fmt.Errorf("compare the files with commit %s: %w", revision, err)
 		}
+
 		s.Revision = revision
 		if changed != "" {
 			s.Revision += "-dirty"
 		}
 	}
+
 	if seconds := os.Getenv("SOURCE_DATE_EPOCH"); seconds != "" {
 		created, err := parseUnixTime(seconds)
 		if err != nil {

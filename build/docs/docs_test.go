@@ -54,6 +54,7 @@ func TestFieldsPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, want := range []string{
 		"## Thing\n\nThing is &lt;one&gt; of them.\n\nIt is cluster-scoped.\n",
 		"### Thing spec\n\nspec says what is wanted.\n",
@@ -84,10 +85,12 @@ func TestRBAC_ReasonsComeFromComments(t *testing.T) {
 			"  - {apiGroups: [apps], resources: [deployments], resourceNames: [web], verbs: [get]}\n")
 	binding := parseManifest(t, "RoleBinding", "shop", "reader",
 		"kind: RoleBinding\nroleRef: {kind: ClusterRole, name: reader}\nsubjects:\n  - {kind: ServiceAccount, name: bob, namespace: team}\n")
+
 	text, err := renderRBAC([]object{role, binding})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const want = "### ServiceAccount `team/bob`\n\n| scope | permissions | why |\n|---|---|---|\n" +
 		"| `shop` | `pods`: get, list<br>`deployments` (apps) named `web`: get | To read pods. |\n"
 	if text != want {
@@ -125,11 +128,13 @@ spec:
                 # links and routes
                 - NET_ADMIN
 `
+
 	text, err := renderPrivileges([]object{parseManifest(t, "DaemonSet", "n", "agent", pod),
 		parseManifest(t, "Deployment", "n", "plain", "kind: Deployment\nspec: {template: {spec: {containers: []}}}\n")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, want := range []string{
 		"| DaemonSet `n/agent` | `hostNetwork` | It is about that. |\n",
 		"| DaemonSet `n/agent` | the node's `/var/lib/x` | What is kept. |\n",
@@ -140,6 +145,7 @@ spec:
 			t.Errorf("missing %q in\n%s", want, text)
 		}
 	}
+
 	if _, err := renderPrivileges([]object{parseManifest(t, "DaemonSet", "n", "agent",
 		strings.Replace(pod, " # it is about that", "", 1))}); err == nil {
 		t.Error("a privilege without a comment was accepted")

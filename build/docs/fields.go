@@ -29,6 +29,7 @@ func fieldsPage(chart fs.FS) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var b strings.Builder
 	b.WriteString(fieldsHeader)
 	for _, name := range files {
@@ -42,6 +43,7 @@ func fieldsPage(chart fs.FS) (string, error) {
 		}
 		b.WriteString(renderKind(crd))
 	}
+
 	return b.String(), nil
 }
 
@@ -55,6 +57,7 @@ func crdFiles(chart fs.FS) ([]string, error) {
 		}
 		files = append(files, found...)
 	}
+
 	if len(files) == 0 {
 		return nil, fmt.Errorf("the chart has no CRDs")
 	}
@@ -75,6 +78,7 @@ func renderKind(crd apiextensions.CustomResourceDefinition) string {
 	if crd.Spec.Scope == apiextensions.ClusterScoped {
 		scope = "It is cluster-scoped."
 	}
+
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n## %s\n\n%s\n\n%s\n", kind, paragraphs(root.Description), scope)
 	b.WriteString(renderRules(root.XValidations))
@@ -85,6 +89,7 @@ func renderKind(crd apiextensions.CustomResourceDefinition) string {
 			}
 		}
 	}
+
 	return b.String()
 }
 
@@ -128,10 +133,12 @@ func renderSection(o section) string {
 	if o.schema.Description != "" {
 		b.WriteString(paragraphs(o.schema.Description) + "\n\n")
 	}
+
 	b.WriteString("| field | type | default | allowed | description |\n|---|---|---|---|---|\n")
 	for _, name := range fieldNames(o.schema) {
 		b.WriteString(fieldRow(o, name))
 	}
+
 	rules := slices.DeleteFunc(slices.Clone(o.schema.XValidations), func(r apiextensions.ValidationRule) bool { return r.FieldPath != "" })
 	return b.String() + renderRules(rules)
 }
@@ -142,10 +149,12 @@ func fieldRow(o section, name string) string {
 	if slices.Contains(o.schema.Required, name) {
 		label = "**" + label + "**"
 	}
+
 	defaultValue := ""
 	if field.Default != nil {
 		defaultValue = "`" + strings.Trim(string(field.Default.Raw), `"`) + "`"
 	}
+
 	inner, suffix := elementSchema(field)
 	description := []string{tableCell(field.Description)}
 	rules := slices.DeleteFunc(slices.Clone(o.schema.XValidations),
@@ -156,9 +165,11 @@ func fieldRow(o section, name string) string {
 	if len(inner.Properties) == 0 && suffix != "" {
 		rules = append(rules, inner.XValidations...)
 	}
+
 	for _, rule := range rules {
 		description = append(description, renderRule(rule))
 	}
+
 	return fmt.Sprintf("| %s | %s | %s | %s | %s |\n", label, renderType(field, o.title+"."+name+suffix), defaultValue,
 		renderConstraints(field), strings.Join(description, " "))
 }
@@ -181,6 +192,7 @@ func renderType(s apiextensions.JSONSchemaProps, title string) string {
 	case s.Format == "byte":
 		return "base64"
 	}
+
 	return s.Type
 }
 
@@ -211,6 +223,7 @@ func wellKnownType(s apiextensions.JSONSchemaProps) string {
 	case has("effect", "key", "operator", "tolerationSeconds", "value"):
 		return "toleration"
 	}
+
 	return ""
 }
 
@@ -230,6 +243,7 @@ func renderConstraints(s apiextensions.JSONSchemaProps) string {
 	for _, value := range s.Enum {
 		out = append(out, "`"+strings.Trim(string(value.Raw), `"`)+"`")
 	}
+
 	out = append(out, renderBounds(formatFloat(s.Minimum), formatFloat(s.Maximum), "")...)
 	out = append(out, renderBounds(formatInt(s.MinLength), formatInt(s.MaxLength), "characters")...)
 	out = append(out, renderBounds(formatInt(s.MinItems), maxItems(s), "entries")...)
@@ -242,6 +256,7 @@ func renderConstraints(s apiextensions.JSONSchemaProps) string {
 			out = append(out, "each: "+each)
 		}
 	}
+
 	return strings.Join(out, ", ")
 }
 
@@ -258,6 +273,7 @@ func renderBounds(from, to, unit string) []string {
 	default:
 		return nil
 	}
+
 	return []string{strings.TrimSpace(text + " " + unit)}
 }
 

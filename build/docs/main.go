@@ -54,6 +54,7 @@ func run(ctx context.Context, check bool) error {
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
+
 		text, err := p.generate(ctx, string(old))
 		if err != nil {
 			return fmt.Errorf("make %s: %w", path, err)
@@ -69,6 +70,7 @@ func run(ctx context.Context, check bool) error {
 			return err
 		}
 	}
+
 	if len(stale) > 0 {
 		return fmt.Errorf("these pages are out of date: run make generate and commit the result\n%s", strings.Join(stale, "\n"))
 	}

@@ -19,11 +19,13 @@ func renderPrivileges(objects []object) (string, error) {
 		if pod == nil {
 			continue
 		}
+
 		workload := fmt.Sprintf("%s `%s/%s`", o.kind, o.namespace, o.name)
 		found := podPrivileges(pod)
 		if len(found) == 0 {
 			fmt.Fprintf(&b, "| %s | none beyond the Pod Security level restricted | |\n", workload)
 		}
+
 		for _, p := range found {
 			if p.reason == "" {
 				return "", fmt.Errorf("%s has %s, but no comment explains why", workload, p.setting)
@@ -31,6 +33,7 @@ func renderPrivileges(objects []object) (string, error) {
 			fmt.Fprintf(&b, "| %s | %s | %s |\n", workload, p.setting, clidoc.Cell(p.reason))
 		}
 	}
+
 	return b.String(), nil
 }
 
@@ -44,12 +47,14 @@ func podPrivileges(pod *yaml.Node) []privilege {
 			out = append(out, privilege{"`" + key + "`", keyComment(pod, key)})
 		}
 	}
+
 	for _, volume := range itemsAt(pod, "volumes") {
 		if path := stringAt(volume, "hostPath", "path"); path != "" {
 			out = append(out, privilege{"the node's `" + path + "`",
 				firstComment(volume.HeadComment, firstKeyComment(volume), keyComment(volume, "hostPath"))})
 		}
 	}
+
 	out = append(out, securityContextPrivileges(lookup(pod, "securityContext"))...)
 	for _, list := range []string{"initContainers", "containers"} {
 		for _, container := range itemsAt(pod, list) {
@@ -66,15 +71,18 @@ func securityContextPrivileges(context *yaml.Node) []privilege {
 			out = append(out, privilege{"`" + key + "`", keyComment(context, key)})
 		}
 	}
+
 	if stringAt(context, "runAsUser") == "0" {
 		out = append(out, privilege{"user 0 (root)", keyComment(context, "runAsUser")})
 	}
+
 	if capabilities := lookup(context, "capabilities"); capabilities != nil {
 		shared := keyComment(capabilities, "add")
 		for _, c := range itemsAt(capabilities, "add") {
 			out = append(out, privilege{"capability `" + c.Value + "`", firstComment(c.HeadComment, c.LineComment, shared)})
 		}
 	}
+
 	for _, key := range []string{"seccompProfile", "appArmorProfile"} {
 		if stringAt(context, key, "type") == "Unconfined" {
 			out = append(out, privilege{"`" + key + "`: Unconfined", keyComment(context, key)})

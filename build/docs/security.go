@@ -19,10 +19,12 @@ func securityPage(old string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	objects, err := parseManifests(manifests)
 	if err != nil {
 		return "", err
 	}
+
 	for _, part := range []struct {
 		name string
 		text func([]object) (string, error)
@@ -42,6 +44,7 @@ func securityPage(old string) (string, error) {
 			return "", err
 		}
 	}
+
 	return old, nil
 }
 
@@ -65,6 +68,7 @@ func parseManifests(manifests []charts.Manifest) ([]object, error) {
 			reason: firstComment(document.HeadComment, root.HeadComment, root.Content[0].HeadComment), node: root,
 		})
 	}
+
 	return out, nil
 }
 
@@ -78,10 +82,12 @@ func firstComment(candidates ...string) string {
 				words = append(words, line)
 			}
 		}
+
 		if text := strings.TrimSpace(strings.Join(words, " ")); text != "" {
 			return strings.ToUpper(text[:1]) + strings.TrimRight(text[1:], ".") + "."
 		}
 	}
+
 	return ""
 }
 
@@ -97,6 +103,7 @@ func lookup(n *yaml.Node, keys ...string) *yaml.Node {
 		}
 		n = n.Content[i+1]
 	}
+
 	return n
 }
 
@@ -136,6 +143,7 @@ func renderRBAC(objects []object) (string, error) {
 		if binding.kind != "ClusterRoleBinding" && binding.kind != "RoleBinding" {
 			continue
 		}
+
 		for _, subject := range itemsAt(binding.node, "subjects") {
 			if stringAt(subject, "kind") != "ServiceAccount" {
 				return "", fmt.Errorf("%s %s is not for a ServiceAccount", binding.kind, binding.name)
@@ -148,6 +156,7 @@ func renderRBAC(objects []object) (string, error) {
 			accounts[account] = append(accounts[account], granted...)
 		}
 	}
+
 	var b strings.Builder
 	for _, account := range sortedKeys(accounts) {
 		fmt.Fprintf(&b, "\n### ServiceAccount `%s`\n\n%s", account, grantsTable(accounts[account]))
@@ -161,6 +170,7 @@ func bindingGrants(objects []object, binding object) ([]grant, error) {
 	if binding.kind == "RoleBinding" {
 		scope = "`" + binding.namespace + "`"
 	}
+
 	kind := stringAt(binding.node, "roleRef", "kind")
 	name := stringAt(binding.node, "roleRef", "name")
 	i := slices.IndexFunc(objects, func(o object) bool {
@@ -172,6 +182,7 @@ func bindingGrants(objects []object, binding object) ([]grant, error) {
 		}
 		return []grant{{scope, binding.reason, []string{fmt.Sprintf("what Kubernetes' %s `%s` allows", kind, name)}}}, nil
 	}
+
 	return roleGrants(objects[i], scope)
 }
 
@@ -188,6 +199,7 @@ func roleGrants(role object, scope string) ([]grant, error) {
 		}
 		last.rules = append(last.rules, renderPolicyRule(rule))
 	}
+
 	return slices.DeleteFunc(grants, func(g grant) bool { return len(g.rules) == 0 }), nil
 }
 
@@ -205,6 +217,7 @@ func renderPolicyRule(rule *yaml.Node) string {
 	if urls := stringsAt(rule, "nonResourceURLs"); len(urls) > 0 {
 		resources = strings.Join(urls, ", ")
 	}
+
 	line := "`" + resources + "`"
 	if group != "" {
 		line += " (" + group + ")"
@@ -232,10 +245,12 @@ func renderTenantRBAC(objects []object) (string, error) {
 		if role.kind != "ClusterRole" || isBound(objects, role.name) {
 			continue
 		}
+
 		grants, err := roleGrants(role, "")
 		if err != nil {
 			return "", err
 		}
+
 		fmt.Fprintf(&b, "\n**`%s`**: %s\n\n| permissions | why |\n|---|---|\n", role.name, role.reason)
 		for _, g := range grants {
 			why := clidoc.Cell(g.reason)
@@ -245,6 +260,7 @@ func renderTenantRBAC(objects []object) (string, error) {
 			fmt.Fprintf(&b, "| %s | %s |\n", strings.Join(g.rules, "<br>"), why)
 		}
 	}
+
 	return strings.TrimPrefix(b.String(), "\n"), nil
 }
 
@@ -278,6 +294,7 @@ func renderAdmissionPolicies(objects []object, group string) string {
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", o.name, strings.Join(messages, "<br>"), clidoc.Cell(o.reason))
 	}
+
 	return b.String()
 }
 

@@ -43,6 +43,7 @@ func Index(images []v1.Image, annotations map[string]string) (v1.ImageIndex, err
 			Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: config.OS, Architecture: config.Architecture}},
 		})
 	}
+
 	annotated, ok := mutate.Annotations(index, annotations).(v1.ImageIndex)
 	if !ok {
 		return nil, fmt.Errorf("annotate index: the result is not an image index")
@@ -69,15 +70,18 @@ func WriteLayout(w io.Writer, tag string, index v1.ImageIndex) error {
 	if err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
+
 	dir, err := os.MkdirTemp("", "layout-*")
 	if err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
 	defer os.RemoveAll(dir)
+
 	path, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
 	}
+
 	names := map[string]string{"org.opencontainers.image.ref.name": ref.TagStr(), "io.containerd.image.name": tag}
 	if err := path.AppendIndex(index, layout.WithAnnotations(names)); err != nil {
 		return fmt.Errorf("write image %s: %w", tag, err)
@@ -95,6 +99,7 @@ func tarDir(w io.Writer, dir string) error {
 		if err != nil || path == dir {
 			return err
 		}
+
 		relative, err := filepath.Rel(dir, path)
 		if err != nil {
 			return err
@@ -102,6 +107,7 @@ func tarDir(w io.Writer, dir string) error {
 		if entry.IsDir() {
 			return addDir(tw, filepath.ToSlash(relative)+"/", 0o755)
 		}
+
 		content, err := os.ReadFile(path)
 		if err != nil {
 			return err
@@ -111,5 +117,6 @@ func tarDir(w io.Writer, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	return tw.Close()
 }

@@ -62,14 +62,17 @@ func (s Spec) Build() (v1.Image, error) {
 	if err != nil {
 		return nil, fmt.Errorf("build image for %s: %w", s.Program, err)
 	}
+
 	img := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	if img, err = mutate.Append(img, layers...); err != nil {
 		return nil, fmt.Errorf("build image for %s: %w", s.Program, err)
 	}
+
 	config, err := img.ConfigFile()
 	if err != nil {
 		return nil, fmt.Errorf("build image for %s: %w", s.Program, err)
 	}
+
 	config = config.DeepCopy()
 	config.OS = "linux"
 	config.Architecture = s.Arch
@@ -81,6 +84,7 @@ func (s Spec) Build() (v1.Image, error) {
 	if img, err = mutate.ConfigFile(img, config); err != nil {
 		return nil, fmt.Errorf("build image for %s: %w", s.Program, err)
 	}
+
 	return img, nil
 }
 
@@ -98,6 +102,7 @@ func (s Spec) layers() ([]mutate.Addendum, error) {
 	if len(s.Files) > 0 {
 		writers = append(writers, s.writeHostFiles)
 	}
+
 	history := v1.History{Created: s.created(), CreatedBy: "spillway build/image " + s.entrypoint()}
 	var layers []mutate.Addendum
 	for _, write := range writers {

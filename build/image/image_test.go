@@ -63,6 +63,7 @@ func readTar(t *testing.T, r io.Reader) map[string]tarEntry {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		content, err := io.ReadAll(r)
 		if err != nil {
 			t.Fatal(err)
@@ -77,6 +78,7 @@ func layerFiles(t *testing.T, img v1.Image) map[string]tarEntry {
 	if err != nil || len(layers) != 1 {
 		t.Fatalf("%d layers, %v", len(layers), err)
 	}
+
 	r, err := layers[0].Uncompressed()
 	if err != nil {
 		t.Fatal(err)
@@ -92,6 +94,7 @@ func TestBuild_UncompressedLayer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	digest, err := layers[0].Digest()
 	if err != nil {
 		t.Fatal(err)
@@ -106,6 +109,7 @@ func TestBuild_Config(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := v1.Config{
 		Entrypoint: []string{"/app"}, Cmd: []string{"serve"}, Env: []string{"PATH=/"}, WorkingDir: "/", User: "65532:65532",
 		Labels: map[string]string{"org.opencontainers.image.title": "app"},
@@ -132,6 +136,7 @@ func TestBuild_Files(t *testing.T) {
 		"app":            {mode: 0o755, content: "#!program"},
 		"tar":            {mode: 0o777, link: "app"},
 	}
+
 	if diff := cmp.Diff(want, files, cmp.AllowUnexported(tarEntry{})); diff != "" {
 		t.Errorf("files: -want +got:\n%s", diff)
 	}
@@ -153,19 +158,23 @@ func TestBuild_HostFiles(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
+
 	s := testSpec(t)
 	s.Files = []string{lib, bin, lib}
 	s.Path = []string{bin}
 	s.Uncompressed = true
 	img := mustBuild(t, s)
+
 	layers, err := img.Layers()
 	if err != nil || len(layers) != 2 {
 		t.Fatalf("%d layers: %v", len(layers), err)
 	}
+
 	content, err := layers[1].Uncompressed()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	files := readTar(t, content)
 	for name, want := range map[string]tarEntry{
 		dir + "/": {mode: 0o755}, bin + "/": {mode: 0o755},
@@ -175,12 +184,14 @@ func TestBuild_HostFiles(t *testing.T) {
 			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
 	}
+
 	if _, ok := files[lib[1:]+".1"]; ok {
 		t.Error("the layer has a file that was not listed")
 	}
 	if config, err := img.ConfigFile(); err != nil || config.Config.Env[0] != "PATH=/:"+bin {
 		t.Errorf("config %+v: %v", config, err)
 	}
+
 	s.Files = []string{filepath.Join(dir, "none")}
 	if _, err := s.Build(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a missing file: got %v", err)
@@ -198,6 +209,7 @@ func TestWriteDocker_NamesTheImage(t *testing.T) {
 	if err := WriteDocker(&out, tag, mustBuild(t, testSpec(t))); err != nil {
 		t.Fatal(err)
 	}
+
 	var manifest tarball.Manifest
 	if err := json.Unmarshal([]byte(readTar(t, &out)["manifest.json"].content), &manifest); err != nil {
 		t.Fatal(err)
@@ -217,10 +229,12 @@ func TestWriteLayout_HasAllPlatforms(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out bytes.Buffer
 	if err := WriteLayout(&out, tag, index); err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	for name, file := range readTar(t, &out) {
 		path := filepath.Join(dir, name)
@@ -233,6 +247,7 @@ func TestWriteLayout_HasAllPlatforms(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	read, err := layout.ImageIndexFromPath(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -240,22 +255,27 @@ func TestWriteLayout_HasAllPlatforms(t *testing.T) {
 	if err := validate.Index(read); err != nil {
 		t.Error(err)
 	}
+
 	outer, err := read.IndexManifest()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := map[string]string{"org.opencontainers.image.ref.name": "1.2.3", "io.containerd.image.name": tag}
 	if diff := cmp.Diff(want, outer.Manifests[0].Annotations); diff != "" {
 		t.Errorf("names of the index: -want +got:\n%s", diff)
 	}
+
 	inner, err := index.IndexManifest()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var platforms []string
 	for _, m := range inner.Manifests {
 		platforms = append(platforms, m.Platform.String())
 	}
+
 	if diff := cmp.Diff([]string{"linux/amd64", "linux/arm64"}, platforms); diff != "" {
 		t.Errorf("platforms: -want +got:\n%s", diff)
 	}

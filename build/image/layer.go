@@ -35,6 +35,7 @@ func (s Spec) writeLayer(w io.Writer) error {
 	if err := addFile(tw, "etc/group", []byte(etcGroup)); err != nil {
 		return err
 	}
+
 	if s.RootCAs {
 		if err := addRootCAs(tw); err != nil {
 			return err
@@ -43,6 +44,7 @@ func (s Spec) writeLayer(w io.Writer) error {
 	if err := copyFile(tw, s.Program, s.entrypoint(), 0o755); err != nil {
 		return err
 	}
+
 	for _, name := range s.Links {
 		if err := tw.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: s.entrypoint(), Mode: 0o777}); err != nil {
 			return err
@@ -63,6 +65,7 @@ func (s Spec) writeHostFiles(w io.Writer) error {
 			return err
 		}
 	}
+
 	return tw.Close()
 }
 
@@ -72,10 +75,12 @@ func addHostTree(tw *tar.Writer, file string, written map[string]bool) error {
 	if err != nil || !info.IsDir() {
 		return err
 	}
+
 	entries, err := os.ReadDir(file)
 	if err != nil {
 		return err
 	}
+
 	for _, entry := range entries {
 		if err := addHostTree(tw, path.Join(file, entry.Name()), written); err != nil {
 			return err
@@ -93,6 +98,7 @@ func addHostEntry(tw *tar.Writer, file string, written map[string]bool) (fs.File
 	if _, err := addHostEntry(tw, path.Dir(file), written); err != nil {
 		return nil, err
 	}
+
 	written[file] = true
 	name := file[1:]
 	switch {
@@ -111,6 +117,7 @@ func copyFile(tw *tar.Writer, source, name string, mode int64) error {
 		return err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -118,6 +125,7 @@ func copyFile(tw *tar.Writer, source, name string, mode int64) error {
 	if err := tw.WriteHeader(&tar.Header{Name: name, Mode: mode, Size: info.Size()}); err != nil {
 		return err
 	}
+
 	_, err = io.Copy(tw, f)
 	return err
 }

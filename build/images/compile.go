@@ -11,10 +11,12 @@ func readBuildInfo(program, arch string) (*buildinfo.BuildInfo, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read build info of %s: %w", program, err)
 	}
+
 	settings := map[string]string{}
 	for _, s := range info.Settings {
 		settings[s.Key] = s.Value
 	}
+
 	if got, want := settings["GOOS"]+"/"+settings["GOARCH"], "linux/"+arch; got != want {
 		return nil, fmt.Errorf("%s was built for %s, not for %s", program, got, want)
 	}

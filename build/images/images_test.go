@@ -41,6 +41,7 @@ func TestParse(t *testing.T) {
 			}
 		})
 	}
+
 	if _, err := parseFlags([]string{"-h"}, io.Discard); err != flag.ErrHelp {
 		t.Errorf("-h: %v", err)
 	}
@@ -59,6 +60,7 @@ func smallModule(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
+
 	return dir
 }
 
@@ -72,6 +74,7 @@ func buildImage(t *testing.T, arch string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out := t.TempDir()
 	o, err := parseFlags([]string{"--version", "1.2.3", "--platforms", "linux/" + arch, "--program", program, "--out", out}, io.Discard)
 	if err != nil {
@@ -80,6 +83,7 @@ func buildImage(t *testing.T, arch string) []byte {
 	if err := writeAll(t.Context(), o, io.Discard); err != nil {
 		t.Fatal(err)
 	}
+
 	sums, err := os.ReadFile(filepath.Join(out, "digests.json"))
 	if err != nil {
 		t.Fatal(err)
@@ -94,10 +98,12 @@ func TestImages_DigestsAreReproducible(t *testing.T) {
 	if diff := cmp.Diff(string(first), string(second)); diff != "" {
 		t.Errorf("digests differ: -first +second:\n%s", diff)
 	}
+
 	var sums digests
 	if err := json.Unmarshal(first, &sums); err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{"spillwayd-1.2.3-linux-" + runtime.GOARCH + ".tar", "spillwayd-1.2.3.cdx.json", "spillwayd-1.2.3.oci.tar",
 		"spillwayd-1.2.3.licenses.txt"}
 	for _, file := range want {
@@ -129,6 +135,7 @@ func TestReadSource_SourceDateEpoch(t *testing.T) {
 	if want := (binary.Source{Created: time.Unix(1_800_000_000, 0).UTC()}); got != want {
 		t.Errorf("got %v, want %v", got, want)
 	}
+
 	t.Setenv("SOURCE_DATE_EPOCH", "yesterday")
 	if _, err := binary.ReadSource(t.Context(), t.TempDir()); err == nil {
 		t.Error("a non-numeric time was accepted")

@@ -38,6 +38,7 @@ func main() { os.Exit(run()) }
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+
 	o, err := parseFlags(os.Args[1:], os.Stderr)
 	if errors.Is(err, flag.ErrHelp) {
 		return 0
@@ -49,6 +50,7 @@ func run() int {
 		fmt.Fprintln(os.Stderr, "images: "+err.Error())
 		return 1
 	}
+
 	return 0
 }
 
@@ -65,6 +67,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	if err := flags.Parse(args); err != nil {
 		return options{}, err
 	}
+
 	o.platforms = strings.Split(*platforms, ",")
 	return o, o.validate(flags.Args())
 }
@@ -80,6 +83,7 @@ func (o options) validate(args []string) error {
 	case o.program != "" && len(o.platforms) > 1:
 		return errors.New("--program requires a single platform: specify one with --platforms")
 	}
+
 	for _, platform := range o.platforms {
 		if goos, arch, ok := strings.Cut(platform, "/"); !ok || goos != "linux" || arch == "" || strings.Contains(arch, "/") {
 			return fmt.Errorf("--platforms: %q is not linux/ARCHITECTURE", platform)

@@ -58,6 +58,7 @@ func writeAll(ctx context.Context, o options, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	p := &builder{options: o, Source: src, sums: digests{
 		Version: o.version, Revision: src.Revision, Created: src.Created, Image: o.repository + ":" + o.version,
 		Platform: map[string]platformDigest{}, Files: map[string]string{},
@@ -65,14 +66,17 @@ func writeAll(ctx context.Context, o options, stdout io.Writer) error {
 	if err := os.MkdirAll(o.out, 0o755); err != nil {
 		return err
 	}
+
 	for _, platform := range o.platforms {
 		if err := p.buildPlatform(ctx, strings.TrimPrefix(platform, "linux/")); err != nil {
 			return err
 		}
 	}
+
 	if err := p.writeMultiPlatform(ctx); err != nil {
 		return err
 	}
+
 	_, err = fmt.Fprintf(stdout, "%s@%s in %s\n", p.sums.Image, p.sums.Digest, o.out)
 	return err
 }
@@ -86,25 +90,30 @@ func (p *builder) buildPlatform(ctx context.Context, arch string) error {
 			return err
 		}
 		defer os.RemoveAll(dir)
+
 		program, err = binary.Compilation{Dir: ".", Package: "./cmd/spillwayd", OS: "linux", Arch: arch, Out: dir,
 			Version: p.version, Commit: p.Revision}.Run(ctx)
 		if err != nil {
 			return err
 		}
 	}
+
 	info, err := readBuildInfo(program, arch)
 	if err != nil {
 		return err
 	}
+
 	img, err := imageSpec(program, arch, p.version, p.Source).Build()
 	if err != nil {
 		return err
 	}
+
 	p.images = append(p.images, img)
 	p.programs = append(p.programs, info)
 	if err := p.recordDigests(arch, program, img); err != nil {
 		return err
 	}
+
 	return p.writeFile("spillwayd-"+p.version+"-linux-"+arch+".tar", func(w io.Writer) error {
 		return image.WriteDocker(w, p.sums.Image, img)
 	})
@@ -129,6 +138,7 @@ func labels(version string, src binary.Source) map[string]string {
 		prefix + "licenses":    "Apache-2.0",
 		prefix + "created":     src.Created.Format(time.RFC3339),
 	}
+
 	if src.Revision != "" {
 		out[prefix+"revision"] = src.Revision
 	}
@@ -141,14 +151,17 @@ func (p *builder) recordDigests(arch, program string, img v1.Image) error {
 	if err != nil {
 		return err
 	}
+
 	config, err := img.ConfigName()
 	if err != nil {
 		return err
 	}
+
 	sum, err := fileDigest(program)
 	if err != nil {
 		return err
 	}
+
 	p.sums.Platform["linux/"+arch] = platformDigest{Manifest: manifest.String(), Config: config.String(), Program: sum}
 	return nil
 }
@@ -160,10 +173,12 @@ func (p *builder) writeMultiPlatform(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	digest, err := index.Digest()
 	if err != nil {
 		return err
 	}
+
 	p.sums.Digest = digest.String()
 	if err := p.writeFile("spillwayd-"+p.version+".oci.tar", func(w io.Writer) error {
 		return image.WriteLayout(w, p.sums.Image, index)
@@ -173,6 +188,7 @@ func (p *builder) writeMultiPlatform(ctx context.Context) error {
 	if err := p.writeThirdParty(ctx); err != nil {
 		return err
 	}
+
 	return p.writeFile("digests.json", func(w io.Writer) error {
 		encoder := json.NewEncoder(w)
 		encoder.SetIndent("", "  ")
@@ -190,13 +206,16 @@ func (p *builder) writeThirdParty(ctx context.Context) error {
 			}
 		}
 	}
+
 	if err := p.writeFile("spillwayd-"+p.version+".cdx.json", sbom.Write); err != nil {
 		return err
 	}
+
 	licenses, err := thirdparty.Licenses(ctx, p.platforms[0], "github.com/spillway-dev/spillway/cmd/spillwayd", rootsModule+"/bundle")
 	if err != nil {
 		return err
 	}
+
 	return p.writeFile("spillwayd-"+p.version+".licenses.txt", func(w io.Writer) error {
 		_, err := w.Write(licenses)
 		return err
@@ -211,10 +230,12 @@ func (p *builder) writeFile(name string, content func(io.Writer) error) error {
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
+
 	sum := sha256.New()
 	if err := content(io.MultiWriter(f, sum)); err != nil {
 		return err
 	}
+
 	p.sums.Files[name] = "sha256:" + hex.EncodeToString(sum.Sum(nil))
 	if err := f.Chmod(0o644); err != nil {
 		return err

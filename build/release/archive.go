@@ -29,6 +29,7 @@ func writeTar(w io.Writer, files []archiveFile, modTime time.Time) error {
 			return err
 		}
 	}
+
 	if err := tw.Close(); err != nil {
 		return err
 	}
@@ -47,5 +48,6 @@ func writeZip(w io.Writer, files []archiveFile, modTime time.Time) error {
 			return err
 		}
 	}
+
 	return zw.Close()
 }

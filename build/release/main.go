@@ -42,6 +42,7 @@ func main() { os.Exit(run()) }
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+
 	o, err := parseFlags(os.Args[1:], os.Stderr)
 	if errors.Is(err, flag.ErrHelp) {
 		return 0
@@ -57,6 +58,7 @@ func run() int {
 		fmt.Fprintln(os.Stderr, "release: "+err.Error())
 		return 1
 	}
+
 	return 0
 }
 
@@ -73,6 +75,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	if err := flags.Parse(args); err != nil {
 		return options{}, err
 	}
+
 	o.platforms = strings.Split(*platforms, ",")
 	slices.Sort(o.platforms)
 	return o, o.validate(flags.Args())
@@ -87,6 +90,7 @@ func (o options) validate(args []string) error {
 	case o.program != "" && len(o.platforms) > 1:
 		return errors.New("--program requires a single platform: specify one with --platforms")
 	}
+
 	for _, platform := range o.platforms {
 		if !slices.Contains(strings.Split(supportedPlatforms, ","), platform) {
 			return fmt.Errorf("--platforms: %q is not one of %s", platform, supportedPlatforms)

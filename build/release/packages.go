@@ -41,6 +41,7 @@ func (r *release) krewManifest() ([]byte, error) {
 			"uri":      r.downloadURL(a), "sha256": a.sum, "bin": program,
 		})
 	}
+
 	return yaml.Marshal(map[string]any{
 		"apiVersion": "krew.googlecontainertools.github.com/v1alpha2", "kind": "Plugin", "metadata": map[string]string{"name": "spillway"},
 		"spec": map[string]any{"version": "v" + r.version, "homepage": homepage, "shortDescription": shortDescription,

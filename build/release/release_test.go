@@ -26,10 +26,12 @@ func TestWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	program, err := os.Executable() // any Go binary
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	version := loaded.Metadata.Version
 	var sums []string
 	for range 2 {
@@ -42,11 +44,13 @@ func TestWrite(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		sums = append(sums, readFile(t, out, checksumsFile))
 		if len(sums) == 1 {
 			checkArtifacts(t, out, version)
 		}
 	}
+
 	if diff := cmp.Diff(sums[0], sums[1]); diff != "" {
 		t.Errorf("two releases of one commit differ:\n%s", diff)
 	}
@@ -76,6 +80,7 @@ func TestTypeCheckAll(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for platform, want := range map[string]string{"linux/amd64": "<nil>", "linux/arm64": "undefined: f", "windows/amd64": "undefined: g"} {
 		t.Run(platform, func(t *testing.T) {
 			if err := typeCheckAll(t.Context(), []string{platform}, io.Discard); !strings.Contains(fmt.Sprint(err), want) {
@@ -101,6 +106,7 @@ func checkArtifacts(t *testing.T, out, version string) {
 	if text := readFile(t, out, sbom); !strings.Contains(text, "pkg:npm/preact@") || !strings.Contains(text, "pkg:golang/std@") {
 		t.Errorf("the SBOM lacks the dashboard's libraries or Go's:\n%s", text)
 	}
+
 	sums := readFile(t, out, checksumsFile)
 	for _, want := range []string{name, "spillway-" + version + ".tgz", "spillway-" + version + ".yaml",
 		"spillway.krew.yaml", "spillway.rb", sbom} {
@@ -108,12 +114,14 @@ func checkArtifacts(t *testing.T, out, version string) {
 			t.Errorf("%s is not among the checksums:\n%s", want, sums)
 		}
 	}
+
 	sum := sha256Hex([]byte(readFile(t, out, name)))
 	var krew struct {
 		Spec struct {
 			Platforms []struct{ URI, Sha256, Bin string }
 		}
 	}
+
 	if err := yaml.Unmarshal([]byte(readFile(t, out, "spillway.krew.yaml")), &krew); err != nil {
 		t.Fatal(err)
 	}
@@ -127,10 +135,12 @@ func checkArtifacts(t *testing.T, out, version string) {
 	if _, err := loader.Load(filepath.Join(out, "spillway-"+version+".tgz")); err != nil {
 		t.Errorf("Helm cannot read the chart: %v", err)
 	}
+
 	gz, err := gzip.NewReader(bytes.NewReader([]byte(readFile(t, out, name))))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var names []string
 	for tr := tar.NewReader(gz); ; {
 		header, err := tr.Next()
@@ -142,6 +152,7 @@ func checkArtifacts(t *testing.T, out, version string) {
 		}
 		names = append(names, header.Name)
 	}
+
 	if diff := cmp.Diff([]string{"LICENSE", "THIRD_PARTY_LICENSES", "kubectl_complete-spillway", "spillway"}, names); diff != "" {
 		t.Error(diff)
 	}

@@ -29,11 +29,13 @@ func typeCheckAll(ctx context.Context, platforms []string, out io.Writer) error 
 			tests = true
 			patterns = []string{"./..."}
 		}
+
 		fmt.Fprintf(out, "type-checking %s for %s\n", strings.Join(patterns, " "), platform)
 		if err := c.check(ctx, platform, tests, patterns); err != nil {
 			return fmt.Errorf("type-check for %s: %w", platform, err)
 		}
 	}
+
 	return nil
 }
 
@@ -54,6 +56,7 @@ func (c *typeChecker) check(ctx context.Context, platform string, tests bool, pa
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	for p := range packages.Postorder(loaded) {
 		for _, err := range p.Errors {

@@ -47,25 +47,30 @@ func writeRelease(ctx context.Context, o options, stdout io.Writer) error {
 		return fmt.Errorf("the chart has version %s and appVersion %s: set both to %s in charts/spillway/Chart.yaml",
 			m.Version, m.AppVersion, o.version)
 	}
+
 	src, err := binary.ReadSource(ctx, ".")
 	if err != nil {
 		return err
 	}
+
 	r := &release{options: o, src: src}
 	if err := os.MkdirAll(o.out, 0o755); err != nil {
 		return err
 	}
+
 	for _, platform := range o.platforms {
 		goos, arch, _ := strings.Cut(platform, "/")
 		if err := r.writeCLIArchive(ctx, goos, arch); err != nil {
 			return err
 		}
 	}
+
 	for _, step := range []func() error{r.writeChart, r.writeManifests, r.writePackageManifests, r.writeChecksums} {
 		if err := step(); err != nil {
 			return err
 		}
 	}
+
 	_, err = fmt.Fprintf(stdout, "release %s is in %s; to check it: (cd %[2]s && sha256sum -c %s)\n", o.version, o.out, checksumsFile)
 	return err
 }
@@ -79,17 +84,20 @@ func (r *release) writeCLIArchive(ctx context.Context, goos, arch string) error 
 			return err
 		}
 		defer os.RemoveAll(dir)
+
 		path, err = binary.Compilation{Dir: ".", Package: "./cmd/spillway", OS: goos, Arch: arch, Out: dir,
 			Version: r.version, Commit: r.src.Revision}.Run(ctx)
 		if err != nil {
 			return err
 		}
 	}
+
 	a := archive{os: goos, arch: arch}
 	files, err := r.archiveFiles(ctx, a, path)
 	if err != nil {
 		return err
 	}
+
 	pack := writeTar
 	a.name = r.baseName(a) + ".tar.gz"
 	if goos == "windows" {
@@ -99,10 +107,12 @@ func (r *release) writeCLIArchive(ctx context.Context, goos, arch string) error 
 	if err := r.writeCLISBOM(a, path); err != nil {
 		return err
 	}
+
 	var b bytes.Buffer
 	if err := pack(&b, files, r.src.Created); err != nil {
 		return err
 	}
+
 	a.sum = sha256Hex(b.Bytes())
 	r.archives = append(r.archives, a)
 	return r.writeFile(a.name, b.Bytes())
@@ -121,10 +131,12 @@ func (r *release) archiveFiles(ctx context.Context, a archive, path string) ([]a
 	if err := errors.Join(programErr, licenseErr, othersErr); err != nil {
 		return nil, err
 	}
+
 	files := []archiveFile{{"LICENSE", 0o644, license}, {"THIRD_PARTY_LICENSES", 0o644, others}}
 	if a.os == "windows" {
 		return append(files, archiveFile{"spillway.exe", 0o755, program}), nil
 	}
+
 	return append(files, archiveFile{"kubectl_complete-spillway", 0o755, []byte(completionScript)},
 		archiveFile{"spillway", 0o755, program}), nil
 }
@@ -138,14 +150,17 @@ func (r *release) writeCLISBOM(a archive, path string) error {
 	if err != nil {
 		return fmt.Errorf("read build info of %s: %w", path, err)
 	}
+
 	table, err := os.ReadFile(npmTable)
 	if err != nil {
 		return err
 	}
+
 	sbom := thirdparty.SBOM{Version: r.version, Created: r.src.Created, Programs: []*buildinfo.BuildInfo{info}}
 	for _, row := range regexp.MustCompile(`(?m)^\| (\S+) \| (\d\S*) \| (\S+) \|`).FindAllStringSubmatch(string(table), -1) {
 		sbom.NPM = append(sbom.NPM, thirdparty.NPMPackage{Name: row[1], Version: row[2], License: row[3]})
 	}
+
 	var b bytes.Buffer
 	if err := sbom.Write(&b); err != nil {
 		return err
@@ -167,6 +182,7 @@ func (r *release) writeChart() error {
 	if err != nil {
 		return fmt.Errorf("read the chart: %w", err)
 	}
+
 	var b bytes.Buffer
 	if err := writeTar(&b, files, r.src.Created); err != nil {
 		return err
@@ -191,6 +207,7 @@ func (r *release) writeChecksums() error {
 	if err != nil {
 		return err
 	}
+
 	var b strings.Builder
 	for _, entry := range entries {
 		if entry.IsDir() || entry.Name() == checksumsFile {
@@ -202,6 +219,7 @@ func (r *release) writeChecksums() error {
 		}
 		fmt.Fprintf(&b, "%s  %s\n", sha256Hex(text), entry.Name())
 	}
+
 	return r.writeFile(checksumsFile, []byte(b.String()))
 }
 

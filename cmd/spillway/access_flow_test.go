@@ -33,6 +33,7 @@ func TestUnpeer_UnjoinedByForceKeepsOtherTenants(t *testing.T) {
 	if !strings.Contains(out, "No cluster has joined") || !strings.Contains(out, "nothing is left") {
 		t.Errorf("output:\n%s", out)
 	}
+
 	for path, want := range map[string]bool{
 		"/apis/spillway.dev/v1alpha1/peerings/guest": false, "/api/v1/namespaces/spillway-tenant-guest": false,
 		"/api/v1/namespaces/spillway-tenant-other": true, "/api/v1/namespaces/shop": true,
@@ -52,12 +53,14 @@ func TestUnjoined_MatchesNothing(t *testing.T) {
 			Access struct{ State string }
 		}
 	}
+
 	if err := json.Unmarshal([]byte(p.mustRun(t, "status", "--context", "cloud", "-o", "json")), &status); err != nil {
 		t.Fatal(err)
 	}
 	if got := status.Peerings[0]; got.Shared.Pods != 0 || got.Access.State != v1alpha1.ReasonNotJoined {
 		t.Errorf("status: %+v", got)
 	}
+
 	p.mustRun(t, "audit", "--context", "cloud")
 	for want, args := range map[string][]string{
 		"guest has not joined":  {"doctor", "guest", "--pods"},
@@ -85,6 +88,7 @@ func TestUnpeer_RemovesReceivedCredential(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.mustRun(t, "unpeer", "cloud")
 	if left, err := secrets.List(t.Context(), metav1.ListOptions{}); err != nil || len(left.Items) > 0 {
 		t.Errorf("Secrets are left: %v, %v", left, err)

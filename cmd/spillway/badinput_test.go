@@ -104,23 +104,27 @@ func TestBadInput(t *testing.T) {
 		"unexpected argument": {args: []string{"peer", "cloud"}, code: 2, want: []string{`takes no argument, but got "cloud"`}},
 		"two names":           {args: []string{"unpeer", "a", "b"}, code: 2, want: []string{"at most one name"}},
 	}
+
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			p := newPair(t)
 			if test.prepare != nil {
 				test.prepare(t, p)
 			}
+
 			p.Home.Written()
 			p.Cloud.Written()
 			code, out, errs := p.run(t, test.args...)
 			if code != test.code {
 				t.Errorf("exit %d, want %d\n%s%s", code, test.code, out, errs)
 			}
+
 			for _, want := range test.want {
 				if !strings.Contains(errs, want) {
 					t.Errorf("stderr lacks %q:\n%s", want, errs)
 				}
 			}
+
 			expectNoWrites(t, p)
 			if test.args[len(test.args)-1] != "wide" {
 				p.expectJSONFailure(t, test.args...)
@@ -138,6 +142,7 @@ func (p *pair) expectJSONFailure(t *testing.T, args ...string) {
 		OK      *bool
 		Error   struct{ Message string }
 	}
+
 	if err := json.Unmarshal([]byte(out), &result); err != nil || result.OK == nil || *result.OK ||
 		result.Error.Message == "" || result.Command == "" || code == 0 {
 		t.Errorf("with -o json: exit %d, %v\n%s%s", code, err, out, errs)

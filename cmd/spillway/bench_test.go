@@ -48,6 +48,7 @@ func runPod(pod *corev1.Pod, failures string) map[string]any {
 		pod.Spec.NodeName = "spillway-cloud"
 		pod.Status.PodIP = "100.64.1.9"
 	}
+
 	if args := strings.Join(pod.Spec.Containers[0].Args, " "); strings.HasPrefix(args, "netbench run ") {
 		pod.Status.Phase = corev1.PodSucceeded
 		message := `{"upBitsPerSecond":4e9,"downBitsPerSecond":5e9,"tcp":{"count":9,"medianMicros":100,"p99Micros":200},"udp":{"count":9,"medianMicros":80,"p99Micros":160}}`
@@ -58,9 +59,11 @@ func runPod(pod *corev1.Pod, failures string) map[string]any {
 			pod.Status.Phase = corev1.PodFailed
 			message = failures
 		}
+
 		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "netbench",
 			State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: message}}}}
 	}
+
 	data, _ := json.Marshal(pod)
 	var object map[string]any
 	_ = json.Unmarshal(data, &object)

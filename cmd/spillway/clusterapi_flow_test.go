@@ -21,14 +21,17 @@ func (p *pair) addClusterAPICluster(t *testing.T, version string, status map[str
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config.CurrentContext = "cloud"
 	if edit != nil {
 		edit(config.AuthInfos["cloud"])
 	}
+
 	data, err := clientcmd.Write(*config)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.Home.Put("/apis/cluster.x-k8s.io/"+version+"/namespaces/fleet/clusters/edge",
 		clustertest.Stored("fleet", "edge", nil, map[string]any{"status": status}))
 	p.Home.Put(kubeconfigSecretPath, clustertest.Stored("fleet", "edge-kubeconfig", nil,
@@ -55,10 +58,12 @@ func TestPeer_RemoteCluster(t *testing.T) {
 			if got := p.Peering(t, "home", "edge").Spec; got.ClusterID != "id-cloud" || got.API.Server != p.Cloud.URL {
 				t.Errorf("the Peering is for cluster %s at %s", got.ClusterID, got.API.Server)
 			}
+
 			// Without a tunnel, doctor fails after it has read both clusters.
 			if _, out, _ := p.run(t, "doctor", "--remote-cluster", "fleet/edge", "-o", "json"); !strings.Contains(out, `"cluster": "fleet/edge"`) {
 				t.Errorf("doctor did not inspect the provider:\n%s", out)
 			}
+
 			out := p.mustRun(t, "unpeer", "--remote-cluster", "fleet/edge")
 			if list, err := p.Open(t, "cloud").Peerings.List(t.Context(), metav1.ListOptions{}); err != nil || len(list.Items) != 0 {
 				t.Errorf("the provider has %d Peerings, error %v:\n%s", len(list.Items), err, out)

@@ -23,6 +23,7 @@ func addCompletion(root *cobra.Command) {
 		"cordon": peerNames, "uncordon": peerNames, "rotate": peerNames, "revoke": peerNames,
 		"audit": peerNames, "explain": serviceAndPodNames, "migrate": workloadNames,
 	}
+
 	for _, cmd := range root.Commands() {
 		for flag, kubeconfigFlag := range map[string]string{"context": "kubeconfig", "remote-context": "remote-kubeconfig"} {
 			if cmd.Flags().Lookup(flag) == nil {
@@ -33,6 +34,7 @@ func addCompletion(root *cobra.Command) {
 					return filterByPrefix(contextNames(cmd, kubeconfigFlag), prefix), cobra.ShellCompDirectiveNoFileComp
 				})
 		}
+
 		if names := listers[cmd.Name()]; names != nil {
 			cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 				if len(args) > 0 && cmd.Name() != "migrate" {
@@ -60,14 +62,17 @@ func contextNames(cmd *cobra.Command, kubeconfigFlag string) []string {
 	if path == "" {
 		path = flagValue(cmd, "kubeconfig")
 	}
+
 	raw, err := cluster.Load(path)
 	if err != nil {
 		return nil
 	}
+
 	var names []string
 	for name := range raw.Contexts {
 		names = append(names, name)
 	}
+
 	slices.Sort(names)
 	return names
 }
@@ -106,6 +111,7 @@ func serviceAndPodNames(ctx context.Context, c *cluster.Cluster, namespace strin
 			names = append(names, "pod/"+pod.Name)
 		}
 	}
+
 	return names
 }
 
@@ -121,5 +127,6 @@ func workloadNames(ctx context.Context, c *cluster.Cluster, namespace string) (n
 			names = append(names, "statefulset/"+s.Name)
 		}
 	}
+
 	return names
 }

@@ -26,6 +26,7 @@ func TestComplete(t *testing.T) {
 					names = append(names, line)
 				}
 			}
+
 			if got := strings.Join(names, " "); got != strings.TrimSpace(want) {
 				t.Errorf("%v: %q, want %q", args, got, want)
 			}
@@ -40,6 +41,7 @@ func TestStatus_Waits(t *testing.T) {
 		!strings.Contains(errs, "not ready after 100ms") {
 		t.Errorf("without a Peering: exit %d: %s", code, errs)
 	}
+
 	setUpPeering(t, p)
 	for _, args := range [][]string{{"status", "--wait"}, {"check", "cloud"}} {
 		t.Run(strings.Join(args, " "), func(t *testing.T) {

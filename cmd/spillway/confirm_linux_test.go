@@ -20,11 +20,13 @@ func typeAtTerminal(t *testing.T, input string) {
 			t.Fatal(err)
 		}
 	}
+
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	must(err)
 	must(unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0))
 	number, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
 	must(err)
+
 	stdin := os.Stdin
 	os.Stdin, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	t.Cleanup(func() {
@@ -32,6 +34,7 @@ func typeAtTerminal(t *testing.T, input string) {
 		_ = master.Close()
 		os.Stdin = stdin
 	})
+
 	must(err)
 	_, err = master.WriteString(input)
 	must(err)
@@ -48,10 +51,12 @@ func TestUnpeer_AsksAtATerminal(t *testing.T) {
 			p.Home.Written()
 			p.Cloud.Written()
 			typeAtTerminal(t, "\ny\n")
+
 			code, out, errs := p.run(t, "unpeer", "--context", context)
 			if code != exitFailed {
 				t.Fatalf("in %s, exit %d although the user has not agreed:\n%s", context, code, out)
 			}
+
 			expectOutput(t, out+errs, "with the data: shop/data", `context "`+context+`"`, "[y/N]")
 			expectNoWrites(t, p)
 			p.mustRun(t, slices.Concat([]string{"unpeer", "--context", context}, map[string][]string{"cloud": {"--yes"}}[context])...)

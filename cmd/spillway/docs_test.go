@@ -24,11 +24,13 @@ func TestDocs_CommandsExist(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, page := range pages {
 			text, err := os.ReadFile(page)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for _, line := range commandLines(string(text)) {
 				count++
 				if err := checkCommandLine(root, line); err != nil {
@@ -37,6 +39,7 @@ func TestDocs_CommandsExist(t *testing.T) {
 			}
 		}
 	}
+
 	if count == 0 {
 		t.Error("found no commands")
 	}
@@ -81,6 +84,7 @@ func checkCommandLine(root *cobra.Command, line string) error {
 	if err != nil || cmd == root {
 		return errors.New("no such command")
 	}
+
 	cmd.InitDefaultHelpFlag()
 	for _, arg := range args {
 		name, isFlag := strings.CutPrefix(arg, "--")

@@ -24,26 +24,31 @@ func TestDoctor_ChecksBothClusters(t *testing.T) {
 			Tunnel: report.Tunnel{Links: []string{"spillway0"}, Peers: []report.Peer{{Peer: side.peer,
 				PublicKey: "key-of-" + side.peer}}}}, true, map[string]any{v1alpha1.LabelGateway: ""})
 	}
+
 	p.mustRun(t, "peer", "--remote-context", "cloud", "--endpoint", "192.0.2.1:51820")
 	if code, _, errs := p.run(t, "doctor", "--remote-context", "cloud"); code != exitFailed ||
 		!strings.Contains(errs, "node spillway-cloud (cloud) is not Ready") {
 		t.Errorf("doctor accepts a virtual node that is not Ready: exit %d\n%s", code, errs)
 	}
+
 	p.Home.PutYAML(t, "/api/v1/nodes/spillway-cloud", `{metadata: {name: spillway-cloud, labels: {spillway.dev/peer: cloud}},
   status: {conditions: [{type: Ready, status: "True"}]}}`)
 	out := p.mustRun(t, "doctor", "--remote-context", "cloud")
 	if !strings.Contains(out, "All checked hops work.") || !strings.Contains(out, "✓ agents                 2 nodes responded") {
 		t.Errorf("doctor output:\n%s", out)
 	}
+
 	p.Home.ReportToken = "a-token-of-home" // home's agents require a token; cloud's behave like an older version
 	if out := p.mustRun(t, "doctor", "--remote-context", "cloud"); !strings.Contains(out, "✓ agents                 2 nodes responded") {
 		t.Errorf("doctor does not get reports with a token:\n%s", out)
 	}
+
 	p.Home.Deny("create token")
 	if _, _, errs := p.run(t, "doctor", "--remote-context", "cloud"); !strings.Contains(errs,
 		"permission to create serviceaccounts/token for spillway-report in namespace spillway-node") {
 		t.Errorf("doctor does not name the missing permission:\n%s", errs)
 	}
+
 	p.Home.Deny()
 	p.Cloud.Deny("get proxy")
 	code, out, errs := p.run(t, "doctor", "cloud", "--remote-context", "cloud", "-o", "json")

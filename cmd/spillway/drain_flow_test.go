@@ -49,6 +49,7 @@ func TestDrain_EvictsUnderBudgets(t *testing.T) {
 		attempts++
 		return attempts == 3
 	} // reject the third eviction
+
 	out := p.mustRun(t, "drain", "cloud", "--max-concurrent", "2")
 	for _, want := range []string{"12 pods will be evicted", "✓ node spillway-cloud is cordoned", "✓ the pods are gone",
 		"12 pods evicted", "spillway uncordon cloud"} {
@@ -56,6 +57,7 @@ func TestDrain_EvictsUnderBudgets(t *testing.T) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
+
 	writes := p.Home.Written()
 	if n := p.countPods(); n != 0 || !slices.Contains(writes, "PATCH /api/v1/nodes/spillway-cloud") ||
 		slices.IndexFunc(writes, isEviction) < slices.Index(writes, "PATCH /api/v1/nodes/spillway-cloud") {
@@ -88,11 +90,13 @@ func TestDrain_ReportsBlockingBudget(t *testing.T) {
 		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"},
 			"spec": map[string]any{"selector": map[string]any{}}})
 	p.Home.BlockEviction = func(_ string, evictions int) bool { return evictions == 1 }
+
 	code, out, errs := p.run(t, "drain", "cloud", "--timeout", "1s", "-o", "json")
 	if code != exitFailed || !strings.Contains(errs, "is not empty after 1s: 1 of 3 gone; 2 wait for budget web-pdb.") ||
 		!strings.Contains(errs, "The peer stays cordoned") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
+
 	var result drain.Result
 	if err := json.Unmarshal([]byte(out), &result); err != nil {
 		t.Fatal(err)
@@ -141,15 +145,18 @@ func TestDrain_Preconditions(t *testing.T) {
 			if row.prepare != nil {
 				row.prepare(p)
 			}
+
 			code, out, errs := p.run(t, row.args...)
 			if code != row.code || p.countPods() != row.pods {
 				t.Errorf("exit %d, want %d; %d pods left, want %d\n%s%s", code, row.code, p.countPods(), row.pods, out, errs)
 			}
+
 			for _, want := range row.want {
 				if !strings.Contains(out+errs, want) {
 					t.Errorf("output lacks %q:\n%s%s", want, out, errs)
 				}
 			}
+
 			if row.pods > 0 {
 				expectNoWrites(t, p)
 			}
@@ -173,12 +180,14 @@ func TestRepatriate_FollowsPodsHome(t *testing.T) {
 			return true
 		})
 	}()
+
 	out := p.mustRun(t, "repatriate", "-n", "shop")
 	for _, want := range []string{"✓ OffloadPolicy shop/web is annotated", "✓ the pods are home", "3 pods came home"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
+
 	if writes := p.writesTo("offloadpolicies"); len(writes) != 1 {
 		t.Errorf("written: %v", writes)
 	}
@@ -216,6 +225,7 @@ func TestRepatriate_BadInput(t *testing.T) {
 			if code != row.code {
 				t.Errorf("exit %d, want %d\n%s%s", code, row.code, out, errs)
 			}
+
 			for _, want := range row.want {
 				if !strings.Contains(out+errs, want) {
 					t.Errorf("output lacks %q:\n%s%s", want, out, errs)
@@ -240,12 +250,14 @@ func TestUnpeer_ReportsUnschedulablePods(t *testing.T) {
 		"The replacement of shop/web-7-00 would stay Pending: "+reason) {
 		t.Errorf("dry run:\n%s", out)
 	}
+
 	code, _, errs := p.run(t, "unpeer", "cloud")
 	if code != exitFailed || !strings.Contains(errs,
 		"2 pods can run in cloud only, and would stay Pending elsewhere: shop/web-7-00 ("+reason+")") ||
 		!strings.Contains(errs, "when: Allowed") || p.countPods() != 2 {
 		t.Errorf("exit %d, %d pods left:\n%s", code, p.countPods(), errs)
 	}
+
 	p.mustRun(t, "unpeer", "cloud", "--force")
 	if p.countPods() != 0 {
 		t.Error("with --force pods are left")

@@ -18,11 +18,13 @@ func newExchangePair(t *testing.T) *pair {
 	p.RunControllers(t)
 	p.AddGateways()
 	p.mustRun(t, "peer", "--remote-context", "cloud", "--services", "shop")
+
 	for _, s := range []*clustertest.Server{p.Home, p.Cloud} {
 		putImport(s, "web", nil, "id-home", "id-cloud")
 		putImport(s, "db", nil, "id-cloud")
 		putImport(s, "cart", nil, "id-home")
 	}
+
 	putExport(p.Home, "web", condition("Ready", "True", "Exported", "exported to cloud"), condition("Conflict", "False", "NoConflicts", ""))
 	putExport(p.Home, "cart", condition("Ready", "True", "Exported", "exported to cloud"))
 	p.Home.Written()
@@ -82,6 +84,7 @@ func TestExport_UnknownPeerChangesNothing(t *testing.T) {
 			expectOutput(t, errs, `--to "clod" names no peer`, "Its peers are: cloud.")
 		})
 	}
+
 	expectNoWrites(t, p)
 	expectOutput(t, p.mustRun(t, "export", "web", "-n", "shop", "--to", "cloud"), "exported to cloud")
 }
@@ -147,6 +150,7 @@ func TestStatus_ShowsExchange(t *testing.T) {
 		"ServiceExport shop/cart: Conflict is True (PortConflict): port 81 is dropped.",
 		"ServiceImport shop/db: example.org/Future is False",
 		"spillway explain service/db -n shop --context home")
+
 	expectOutput(t, p.mustRun(t, "status", "services"), "shop/db: a fault of a new kind.")
 	expectJSON(t, p, result{
 		[]peering{{exchange{[]string{"shop"}, []string{"shop/db", "shop/web"}, []string{"shop/cart", "shop/web"}, true}}},
@@ -164,6 +168,7 @@ func TestPeer_ShowsExchange(t *testing.T) {
 	type result struct{ Services *exchange }
 	p := newPair(t)
 	p.RunControllers(t)
+
 	args := []string{"peer", "--remote-context", "cloud", "--services", "shop,web"}
 	expectOutput(t, p.mustRun(t, args...), "! the exchange of Services has a problem", "ServicesExchanged is False (NotExchanged)")
 	expectJSON(t, p, result{&exchange{[]string{"shop", "web"}, false}}, args...)

@@ -77,6 +77,7 @@ func TestExplain_ReadsBothClusters(t *testing.T) {
 		Ready: true}); !cmp.Equal(want, s.Twin) {
 		t.Error(cmp.Diff(want, s.Twin))
 	}
+
 	if want := []explain.Dependency{{Kind: explain.KindConfigMap, Name: "settings", Optional: false, Home: explain.PresenceFound,
 		Provider: explain.PresenceFound}, {Kind: explain.KindSecret, Name: "tls", Optional: false,
 		Home: explain.PresenceFound, Provider: explain.PresenceForeign}}; !cmp.Equal(want, s.Dependencies) {

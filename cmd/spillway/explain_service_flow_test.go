@@ -24,6 +24,7 @@ func withService(t *testing.T) *pair {
 		clustertest.Stored("shop", "web", nil, map[string]any{"status": map[string]any{"conditions": []any{
 			map[string]any{"type": "Ready", "status": "True", "message": "exported to cloud"},
 			clustertest.ExportDelivery("cloud", v1alpha1.ReasonExportDelivered, "")}}}))
+
 	importLabels := map[string]any{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
 	for name, clusters := range map[string][]string{"web": {"id-home", "id-cloud"}, "db": {"id-cloud"}} {
 		from := []any{}
@@ -35,9 +36,11 @@ func withService(t *testing.T) *pair {
 					"multicluster.kubernetes.io/source-cluster": cluster,
 				}, map[string]any{"endpoints": []any{map[string]any{"addresses": []any{"10.1.0.7"}}}}))
 		}
+
 		p.Home.Put(mcsPath+"serviceimports/"+name, clustertest.Stored("shop", name, importLabels, map[string]any{
 			"spec": map[string]any{"type": "ClusterSetIP", "ips": []any{"10.96.0.9"}}, "status": map[string]any{"clusters": from}}))
 	}
+
 	p.Home.Written()
 	return p
 }
@@ -53,6 +56,7 @@ func TestExplain_Service(t *testing.T) {
 		!s.Export.Peers[0].Has || s.Import.IPs[0] != "10.96.0.9" {
 		t.Errorf("got report %+v", s)
 	}
+
 	for name, row := range map[string]struct {
 		args []string
 		deny []string
@@ -86,6 +90,7 @@ func TestExplain_ServiceOff(t *testing.T) {
 		"metadata": map[string]any{"name": "spillway-controller", "namespace": "spillway-system"},
 		"spec":     map[string]any{"template": map[string]any{"spec": map[string]any{"containers": []any{map[string]any{"args": []any{"controller"}}}}}},
 	})
+
 	for name, absent := range map[string]bool{"CRDs installed": false, "CRDs missing": true} {
 		t.Run(name, func(t *testing.T) {
 			p.Home.NoMCS = absent
@@ -95,6 +100,7 @@ func TestExplain_ServiceOff(t *testing.T) {
 			}
 		})
 	}
+
 	p.Home.NoMCS = true // hides the ServiceImport db
 	if code, _, errs := p.run(t, "explain", "svc/db", "-n", "shop"); code != exitFailed || !strings.Contains(errs, enable) {
 		t.Errorf("exit %d: %s", code, errs)

@@ -52,6 +52,7 @@ func TestPeer_FirstTime(t *testing.T) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
+
 	home := p.Open(t, "home")
 	cloud := p.Open(t, "cloud")
 	atCloud, err := cloud.Peerings.Get(t.Context(), "home", metav1.GetOptions{})
@@ -61,19 +62,23 @@ func TestPeer_FirstTime(t *testing.T) {
 	if diff := cmp.Diff(int32(80), atCloud.Spec.Share.Percent); diff != "" || atCloud.Spec.ClusterID != "id-home" {
 		t.Errorf("provider's Peering: %+v", atCloud.Spec)
 	}
+
 	atHome, err := home.Peerings.Get(t.Context(), "cloud", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := v1alpha1.PeeringSpec{
 		ClusterID: "id-cloud",
 		API: &v1alpha1.APIEndpoint{Server: cloud.Server, CABundle: cloud.CABundle, SecretName: "peering-cloud",
 			TenantNamespace: "spillway-tenant-home", PeeringName: "home"},
 		Borrow: &v1alpha1.Borrow{NodeName: "spillway-cloud", Labels: map[string]string{"cost": "low"}},
 	}
+
 	if diff := cmp.Diff(want, atHome.Spec); diff != "" {
 		t.Errorf("consumer's Peering (-want +got):\n%s", diff)
 	}
+
 	secret, err := home.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace).Get(t.Context(), "peering-cloud", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -102,6 +107,7 @@ func TestPeer_BothWays(t *testing.T) {
 	p.RunControllers(t)
 	p.mustRun(t, "peer", "--remote-context", "cloud")
 	p.mustRun(t, "peer", "--context", "cloud", "--remote-context", "home")
+
 	for context, name := range map[string]string{"home": "cloud", "cloud": "home"} {
 		peering, err := p.Open(t, context).Peerings.Get(t.Context(), name, metav1.GetOptions{})
 		if err != nil {
@@ -111,6 +117,7 @@ func TestPeer_BothWays(t *testing.T) {
 			t.Errorf("%s in %s is %s, want both", name, context, peerings.RoleOf(peering))
 		}
 	}
+
 	p.mustRun(t, "unpeer", "cloud", "--borrow-only")
 	for context, want := range map[string]string{"home": peerings.RoleShare, "cloud": peerings.RoleBorrow} {
 		list, err := p.Open(t, context).Peerings.List(t.Context(), metav1.ListOptions{})
@@ -169,6 +176,7 @@ func TestUnpeer_LeavesNothing(t *testing.T) {
 	p.mustRun(t, "peer", "--remote-context", "cloud")
 	p.addPod("web-1", "web")
 	p.addPod("bare", "")
+
 	out := p.mustRun(t, "unpeer", "--dry-run")
 	for _, want := range []string{"1 pod will be deleted and recreated elsewhere: ReplicaSet shop/web (1)",
 		"1 pod without a controller will be lost: shop/bare", "nothing was changed"} {
@@ -176,6 +184,7 @@ func TestUnpeer_LeavesNothing(t *testing.T) {
 			t.Errorf("dry run lacks %q:\n%s", want, out)
 		}
 	}
+
 	out = p.mustRun(t, "unpeer", "cloud")
 	if !strings.Contains(out, "nothing is left") || !strings.Contains(out, `The other cluster is context "Cloud_2"`) {
 		t.Errorf("unpeer output:\n%s", out)
@@ -195,12 +204,14 @@ func TestUnpeer_UnreachableProvider(t *testing.T) {
 			p.mustRun(t, "peer", "--remote-context", "cloud")
 			p.Cloud.CloseClientConnections()
 			p.Cloud.Close()
+
 			out := p.mustRun(t, args...)
 			for _, want := range []string{"home is clean", "The provider still has its Peering home", "spillway unpeer --context"} {
 				if !strings.Contains(out, want) {
 					t.Errorf("output lacks %q:\n%s", want, out)
 				}
 			}
+
 			if left := len(p.Home.Paths()) - len(before); left != 2 { // system namespace and Lease
 				t.Errorf("home has %v", p.Home.Paths())
 			}
@@ -228,17 +239,20 @@ func TestUnpeer_NoController(t *testing.T) {
 		p.mustRun(t, "peer", "--remote-context", "cloud")
 	})
 	p.addPod("web-1", "web")
+
 	for _, s := range []*clustertest.Server{p.Home, p.Cloud} {
 		s.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/spillwayd", map[string]any{
 			"metadata": map[string]any{"name": "spillwayd"},
 			"spec":     map[string]any{"renewTime": "2020-01-01T00:00:00.000000Z", "leaseDurationSeconds": 15}})
 		s.Written()
 	}
+
 	code, _, errs := p.run(t, "unpeer", "cloud")
 	if code != exitFailed || !strings.Contains(errs, "no spillwayd controller is running in the consumer") ||
 		!strings.Contains(errs, "--force") {
 		t.Errorf("exit %d: %s", code, errs)
 	}
+
 	expectNoWrites(t, p)
 	p.mustRun(t, "unpeer", "cloud", "--force")
 	for _, s := range []*clustertest.Server{p.Home, p.Cloud} {

@@ -85,16 +85,19 @@ func TestInvite_PrintsOnlyTheInvitation(t *testing.T) {
 	if code != exitOK || out != inv.Encode()+"\n" || strings.Contains(errs, "spillway-invitation") {
 		t.Fatalf("exit %d\nstdout: %s\nstderr: %s", code, out, errs)
 	}
+
 	expectOutput(t, errs, "is a loopback address", "--server", "no node of this cluster is a gateway")
 	if inv.ProviderID != "id-cloud" || inv.ProviderName != "cloud" || inv.ConsumerID != "" || inv.Server != p.Cloud.URL ||
 		time.Until(inv.ExpirationTime) > clustertest.MaxTokenLifetime {
 		t.Errorf("invitation: %+v", inv)
 	}
+
 	core := p.Open(t, "cloud").Kube.CoreV1()
 	account, err := core.ServiceAccounts(inv.TenantNamespace()).Get(t.Context(), v1alpha1.InvitedAccount, metav1.GetOptions{})
 	if err != nil || string(account.UID) != inv.ID {
 		t.Errorf("ServiceAccount %+v (%v), want UID %s", account, err, inv.ID)
 	}
+
 	record, err := core.ConfigMaps(inv.TenantNamespace()).Get(t.Context(), v1alpha1.InvitationConfigMap, metav1.GetOptions{})
 	if err != nil || record.Data[v1alpha1.InvitationIDKey] != inv.ID {
 		t.Errorf("ConfigMap %+v (%v), want ID %s", record, err, inv.ID)
@@ -102,6 +105,7 @@ func TestInvite_PrintsOnlyTheInvitation(t *testing.T) {
 	if spec := p.Peering(t, "cloud", "home").Spec; spec.ClusterID != "" || spec.Share.Percent != 80 {
 		t.Errorf("Peering: %+v", spec)
 	}
+
 	var result peer.Result
 	if err := json.Unmarshal([]byte(p.invite(t, "-o json")), &result); err != nil {
 		t.Fatal(err)
@@ -135,10 +139,12 @@ func TestInvite_Withdraw(t *testing.T) {
 		_, _, errs := p.run(t, inviteArgs("--withdraw")...)
 		expectOutput(t, errs, want)
 	}
+
 	if paths := p.Cloud.Paths(); slices.Contains(paths, invitationPath) || slices.Contains(paths, invitedPath) ||
 		!slices.Contains(paths, peeringsPath+"home") {
 		t.Errorf("objects: %v", paths)
 	}
+
 	p.mustJoin(t, p.invite(t, ""), "")
 	p.awaitPeering(t, "cloud", "home", func(got *v1alpha1.Peering) bool {
 		return got.Status.Invitation != nil && got.Status.Invitation.State == v1alpha1.InvitationRedeemed
@@ -154,6 +160,7 @@ func TestInvite_Refusals(t *testing.T) {
 				", finalizers: [spillway.dev/provider]}, spec: "+spec+"}")
 		}
 	}
+
 	for name, row := range map[string]struct {
 		prepare func(*testing.T, *pair)
 		args    []string
@@ -184,10 +191,12 @@ func TestInvite_Refusals(t *testing.T) {
 			if row.prepare != nil {
 				row.prepare(t, p)
 			}
+
 			code, out, errs := p.run(t, row.args...)
 			if code == exitOK || (row.args[0] == "invite" && out != "") {
 				t.Errorf("exit %d, stdout %q", code, out)
 			}
+
 			expectOutput(t, errs, row.want)
 			expectNoCLIWrites(t, p.Cloud, peeringsPath, "serviceaccounts", "configmaps")
 		})
@@ -202,6 +211,7 @@ func TestPeer_AfterInvite(t *testing.T) {
 	if spec := p.Peering(t, "cloud", "home").Spec; spec.ClusterID != "id-home" || spec.Share.Percent != 30 {
 		t.Errorf("provider's Peering: %+v", spec)
 	}
+
 	p.mergePatchPeering(t, "home", "cloud", `{"spec":{"api":{"rotateAfterDays":7}}}`)
 	p.mustJoin(t, p.invite(t, ""), "")
 	p.Home.Written()
@@ -221,17 +231,20 @@ func TestDryRun_Manifests(t *testing.T) {
 		if code != exitOK {
 			t.Fatalf("%s: exit %d\n%s", name, code, errs)
 		}
+
 		expectNoCLIWrites(t, p.Home, "peerings", "secrets/peering-")
 		expectNoCLIWrites(t, p.Cloud, "serviceaccounts", "configmaps")
 		out = strings.NewReplacer(p.Cloud.URL, "SERVER", base64.StdEncoding.EncodeToString(p.Open(t, "cloud").CABundle), "CA").Replace(out)
 		got[name] = regexp.MustCompile(`spillway-invitation\.v\S+|\d{4}-\d\d-\d\dT[\d:]+Z`).ReplaceAllString(out, "VARIES")
 	}
+
 	p := newInvitationPair(t)
 	p.AddGateways()
 	record(p, "invite", "", inviteArgs("--share 80 --pool gpu:gpu=a100 --services shop --endpoint vpn.example.org:51840")...)
 	record(p, "peer", "", peerArgs("--share 80 --node-labels cost=low")...)
 	record(p, "peer via the tunnel", "", peerArgs("--api-via tunnel --endpoint none")...)
 	record(p, "join via the tunnel", p.invite(t, "--api-via tunnel"), "join")
+
 	token := p.invite(t, "--pool gpu:gpu=a100 --pool web:web=yes --services shop")
 	record(p, "join", token, "join", "--pool", "web", "--accept-cidrs", "10.244.0.0/16")
 	p.mustJoin(t, token, "--node-labels cost=low")

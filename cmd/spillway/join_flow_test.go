@@ -117,6 +117,7 @@ func TestJoin_Refusals(t *testing.T) {
 		"metadata: {name: lent, finalizers: [spillway.dev/provider]}, spec: {clusterID: id-lent, share: {}}}")
 	p.Home.PutYAML(t, peeringsPath+"invited", "{apiVersion: spillway.dev/v1alpha1, kind: Peering, "+
 		"metadata: {name: invited, finalizers: [spillway.dev/provider]}, spec: {share: {}}}")
+
 	for name, row := range map[string]struct{ stdin, args, want string }{
 		"as the argument":         {"", token, "not accepted as an argument"},
 		"as the value of a flag":  {"", "--timeout " + token, "not accepted as an argument"},
@@ -178,6 +179,7 @@ func TestJoin_RefusedKeepsWorkingPeering(t *testing.T) {
 			secret := p.joinSecret(t)
 			stale := p.invite(t, "")
 			p.invite(t, "")
+
 			for want, token := range map[string]string{
 				"withdrawn or replaced":  edited(t, stale, func(i *invitation.Invitation) { i.Server = "https://elsewhere.invalid" }),
 				"with another cluster":   edited(t, stale, func(i *invitation.Invitation) { i.ProviderID = "id-other" }),
@@ -242,16 +244,19 @@ func TestJoin_APIViaTunnel(t *testing.T) {
 		codes <- run(t.Context(), []string{"spillway", "join", "--kubeconfig", p.Kubeconfig, "--timeout", "1m"},
 			console.Terminal{In: strings.NewReader(token), Out: lineWriter{"spillway-answer.", answers}, Err: &errs})
 	}()
+
 	var text string
 	select {
 	case text = <-answers:
 	case code := <-codes:
 		t.Fatalf("join printed no answer: exit %d\n%s", code, &errs)
 	}
+
 	answer, err := invitation.DecodeAnswer([]byte(text))
 	if err != nil || len(answer.Network.Aliases) == 0 {
 		t.Fatalf("answer %+v: %v", answer, err)
 	}
+
 	p.Cloud.PutYAML(t, peeringsPath+"other", "{apiVersion: spillway.dev/v1alpha1, kind: Peering, metadata: {name: other}, "+
 		"spec: {clusterID: id-other, share: {}}}")
 	p.Cloud.PutYAML(t, "/api/v1/namespaces/left", "{metadata: {name: left, labels: {spillway.dev/tenant: id-gone}}}")
@@ -266,6 +271,7 @@ func TestJoin_APIViaTunnel(t *testing.T) {
 			expectOutput(t, errs, want, "Nothing was changed.")
 		})
 	}
+
 	p.Cloud.PutYAML(t, "/api/v1/namespaces/spillway-tenant-home/configmaps/network", "{metadata: {name: network}, data: {"+v1alpha1.NetworkKey+": old}}")
 	if code, _, errs := p.runWithInput(t, text, inviteArgs("--answer -")...); code != exitOK {
 		t.Fatalf("invite --answer: exit %d\n%s", code, errs)
@@ -276,6 +282,7 @@ func TestJoin_APIViaTunnel(t *testing.T) {
 	if got := p.Peering(t, "cloud", "home"); got.Spec.ClusterID != "id-home" || got.Annotations[v1alpha1.AnnotationClusterIDUnverified] == "" {
 		t.Errorf("provider's Peering: %+v", got)
 	}
+
 	announced, err := p.Open(t, "cloud").Kube.CoreV1().ConfigMaps("spillway-tenant-home").Get(t.Context(), "network", metav1.GetOptions{})
 	if err != nil || len(announced.Data) > 0 {
 		t.Errorf("the network from before a restore is still announced: %v, %v", announced.Data, err)

@@ -33,6 +33,7 @@ func TestPeer_TLSServerName(t *testing.T) {
 	p.RunControllers(t)
 	name := p.Cloud.Certificate().DNSNames[0]
 	p.editKubeconfig(t, func(config *clientcmdapi.Config) { config.Clusters["cloud"].TLSServerName = name })
+
 	for _, args := range [][]string{
 		{"--remote-context", "cloud"},
 		{"--remote-context", "cloud", "--remote-server", "https://api.cloud.invalid"},
@@ -60,15 +61,18 @@ func TestUnpeer_FindsProviderByCAFile(t *testing.T) {
 				if err := os.WriteFile(filepath.Join(dir, "ca.crt"), config.Clusters["cloud"].CertificateAuthorityData, 0o600); err != nil {
 					t.Fatal(err)
 				}
+
 				stopped := clustertest.NewServer(t, "id-stopped")
 				stopped.Close()
 				config.Clusters["dead"].Server = stopped.URL
 				config.Contexts["A-stopped"] = config.Contexts["dead"] // sorts first, so it is tried first
+
 				for _, cluster := range config.Clusters {
 					cluster.CertificateAuthority = path(dir)
 					cluster.CertificateAuthorityData = nil
 				}
 			})
+
 			p.mustRun(t, "peer", "--remote-context", "cloud", "--remote-server", "https://api.cloud.invalid")
 			out := p.mustRun(t, "unpeer", "cloud")
 			if list, err := p.Open(t, "cloud").Peerings.List(t.Context(), metav1.ListOptions{}); err != nil || len(list.Items) != 0 {

@@ -25,10 +25,12 @@ func (p *pair) setUsers(t *testing.T, user func(name string) *clientcmdapi.AuthI
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, context := range config.Contexts {
 		context.AuthInfo = name
 		config.AuthInfos[name] = user(name)
 	}
+
 	if err := clientcmd.WriteToFile(*config, p.Kubeconfig); err != nil {
 		t.Fatal(err)
 	}
@@ -38,6 +40,7 @@ func TestLogin_SlowerThanARequestMayBe(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the plugin is a shell script")
 	}
+
 	p := newPair(t)
 	calls := filepath.Join(t.TempDir(), "calls")
 	p.setUsers(t, func(name string) *clientcmdapi.AuthInfo {
@@ -46,6 +49,7 @@ func TestLogin_SlowerThanARequestMayBe(t *testing.T) {
 		return &clientcmdapi.AuthInfo{Exec: &clientcmdapi.ExecConfig{APIVersion: "client.authentication.k8s.io/v1", Command: "sh",
 			Args: []string{"-c", script}, InteractiveMode: clientcmdapi.NeverExecInteractiveMode}}
 	})
+
 	p.mustRun(t, "status", "--context", "home")
 	if got, err := os.ReadFile(calls); err != nil || string(got) != "home\n" {
 		t.Errorf("the plugin ran for %q (%v), want once for home", got, err)
@@ -77,6 +81,7 @@ func TestParseDuration(t *testing.T) {
 			}
 		})
 	}
+
 	for _, text := range []string{"", "d", "7", "7days", "1d2", strings.Repeat("9", 400) + "d"} {
 		t.Run(text, func(t *testing.T) {
 			if got, err := console.ParseDuration(text); err == nil {

@@ -79,6 +79,7 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 		}
 		login(cmd)
 	}
+
 	root.SetOut(term.Out)
 	root.SetErr(term.Err)
 	cmd, err := execute(ctx, root, args[1:])
@@ -88,6 +89,7 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 	if format := machineFormat(cmd, args); format != "" && !out.Written { // a printed result already includes the error
 		_ = console.PrintFailure(out, format, strings.TrimPrefix(cmd.CommandPath(), cmd.Root().DisplayName()+" "), err)
 	}
+
 	style := console.StyleFor(term.Err)
 	fmt.Fprintf(term.Err, "%s %s\n", style.Bad("Error:"), err)
 	var failed *console.Failure
@@ -106,6 +108,7 @@ func login(cmd *cobra.Command) {
 	if flagValue(cmd, "prometheus") != "" && cmd.Name() == "cost" {
 		return
 	}
+
 	local := cluster.KubeconfigRef{Kubeconfig: flagValue(cmd, "kubeconfig"), Context: flagValue(cmd, "context")}
 	cluster.Login(local)
 	remote := cluster.KubeconfigRef{Kubeconfig: flagValue(cmd, "remote-kubeconfig"),
@@ -132,6 +135,7 @@ func machineFormat(cmd *cobra.Command, args []string) string {
 	if flag := cmd.Flag("output"); flag != nil {
 		format = flag.Value.String()
 	}
+
 	for i, arg := range args {
 		for _, flag := range []string{"-o", "--output"} {
 			if rest, ok := strings.CutPrefix(arg, flag); ok && rest != "" {
@@ -141,6 +145,7 @@ func machineFormat(cmd *cobra.Command, args []string) string {
 			}
 		}
 	}
+
 	if format == console.FormatJSON || format == console.FormatYAML {
 		return format
 	}

@@ -77,6 +77,7 @@ func (p *pair) runMigrations(t *testing.T, stages ...stage) {
 				if m.Labels["preexisting"] != "" || done[m.UID] == len(stages) {
 					continue
 				}
+
 				status := stages[done[m.UID]].status
 				status.ObservedGeneration = m.Generation
 				done[m.UID]++
@@ -88,6 +89,7 @@ func (p *pair) runMigrations(t *testing.T, stages ...stage) {
 					t.Error(err)
 				}
 			}
+
 			return false
 		})
 	})
@@ -119,6 +121,7 @@ func TestMigrate_ShowsEachStep(t *testing.T) {
 	p.runMigrations(t, ref(v1alpha1.MigrationMoving, 1, 0, "1 pod is moving"),
 		ref(v1alpha1.MigrationGating, 1, 1, "soaks"), ref(v1alpha1.MigrationMoving, 2, 1, ""),
 		ref(v1alpha1.MigrationMoving, 3, 5, ""), ref(v1alpha1.MigrationCompleted, 3, 10, "the selected workloads have moved to cloud"))
+
 	out := p.mustRun(t, "migrate", "deploy/web", "-n", "shop", "--to", "cloud", "--steps", "10,50%,100",
 		"--max-concurrent", "2", "--on-failure", "pause",
 		"--soak", "1m", "--http", "http://web.shop.svc", "--max-p99", "300ms")
@@ -131,10 +134,12 @@ func TestMigrate_ShowsEachStep(t *testing.T) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
+
 	m, err := p.Open(t, "home").Migrations("shop").Get(t.Context(), "web-to-cloud-2", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := `{"workloads":{"names":[{"kind":"Deployment","name":"web"}]},"to":{"peer":"cloud"},"steps":[10,50,100],` +
 		`"gate":{"soak":"1m0s","http":{"url":"http://web.shop.svc","maxP99":"300ms"}},"onFailure":"Pause","maxConcurrent":2}`
 	got, err := json.Marshal(m.Spec)
@@ -176,15 +181,18 @@ func TestMigrate_Outcomes(t *testing.T) {
 			if len(row.stages) > 0 {
 				p.runMigrations(t, row.stages...)
 			}
+
 			code, out, errs := p.run(t, append([]string{"migrate", "deployment/web", "-n", "shop", "--to", "cloud"}, row.args...)...)
 			if code != row.code {
 				t.Errorf("exit %d, want %d\n%s%s", code, row.code, out, errs)
 			}
+
 			for _, want := range row.want {
 				if !strings.Contains(out+errs, want) {
 					t.Errorf("output lacks %q:\n%s%s", want, out, errs)
 				}
 			}
+
 			if writes := p.writesTo("migrations"); (name == "dry run") != (len(writes) == 0) {
 				t.Errorf("written: %v", writes)
 			}
@@ -214,6 +222,7 @@ func TestMigrate_ContinuesAfterInterrupt(t *testing.T) {
 	out := &interrupter{trigger: "✓ Migration web-to-cloud", interrupt: interrupt}
 	errs := &bytes.Buffer{}
 	t.Setenv("KUBECONFIG", p.Kubeconfig)
+
 	code := run(ctx, []string{"spillway", "migrate", "deployment/web", "-n", "shop", "--to", "cloud"},
 		console.Terminal{Out: out, Err: errs})
 	if code != exitFailed || !strings.Contains(errs.String(), "the Migration web-to-cloud continues") ||
@@ -233,6 +242,7 @@ func TestSwitch_MovesAllInOneStep(t *testing.T) {
 	if err := json.Unmarshal([]byte(p.mustRun(t, "switch", "namespace", "shop", "--to", "cloud", "-o", "json")), &result); err != nil {
 		t.Fatal(err)
 	}
+
 	m := result.Migration
 	if !result.OK || result.Command != "switch" || m == nil || m.Name != "shop-to-cloud" || m.Phase != "Completed" || m.Moved != 10 ||
 		len(result.Check.Moves) != 4 {
@@ -245,6 +255,7 @@ func TestMigrate_PauseResumeRollback(t *testing.T) {
 	p.putMigration("busy", ref(v1alpha1.MigrationMoving, 1, 3, ""))
 	p.putMigration("done", ref(v1alpha1.MigrationCompleted, 1, 10, ""))
 	p.putMigration("stuck", ref(v1alpha1.MigrationPaused, 1, 5, "the gate failed"))
+
 	reply := func(name string, phase v1alpha1.MigrationPhase, moved int32) {
 		c := p.Open(t, "home")
 		ctx := t.Context()
@@ -262,25 +273,30 @@ func TestMigrate_PauseResumeRollback(t *testing.T) {
 			})
 		}()
 	}
+
 	reply("busy", v1alpha1.MigrationPaused, 4)
 	if out := p.mustRun(t, "migrate", "pause", "busy", "-n", "shop"); !strings.Contains(out, "It is paused: 4 of 10 moved") {
 		t.Error(out)
 	}
+
 	reply("done", v1alpha1.MigrationRolledBack, 0)
 	if out := p.mustRun(t, "migrate", "rollback", "done", "-n", "shop"); !strings.Contains(out,
 		"Everything is back where it was: as requested.") {
 		t.Error(out)
 	}
+
 	reply("stuck", v1alpha1.MigrationCompleted, 10)
 	if out := p.mustRun(t, "migrate", "resume", "stuck", "-n", "shop"); !strings.Contains(out, "1 workload moved to cloud") {
 		t.Error(out)
 	}
+
 	out := p.mustRun(t, "migrate", "list", "-A")
 	for _, want := range []string{"busy    cloud   Paused       0%      4/10", "done    cloud   RolledBack", "stuck   cloud   Completed"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("list lacks %q:\n%s", want, out)
 		}
 	}
+
 	if out := p.mustRun(t, "migrate", "status", "busy", "-n", "shop"); !strings.Contains(out, "deployment/web   home   4/10") ||
 		!strings.Contains(out, "████░░") {
 		t.Error(out)
@@ -298,6 +314,7 @@ func TestMigrate_BadInput(t *testing.T) {
 			if code != row.code {
 				t.Errorf("exit %d, want %d\n%s%s", code, row.code, out, errs)
 			}
+
 			for _, want := range row.want {
 				if !strings.Contains(errs, want) {
 					t.Errorf("stderr lacks %q:\n%s", want, errs)
@@ -322,6 +339,7 @@ func badMigrations() map[string]badInput {
 	queue := func(flags ...string) []string {
 		return append([]string{"migrate", "sts/queue", "-n", "shop"}, flags...)
 	}
+
 	rows := map[string]badInput{
 		"nothing":        {[]string{"migrate", "--to", "cloud"}, 2, []string{"there is no workload to move", "deployment/web"}},
 		"no destination": {queue(), 2, []string{"there is no destination"}},
@@ -369,6 +387,7 @@ func badMigrations() map[string]badInput {
 			"spillway migrate rollback busy -n shop"}},
 		"name taken": {queue("--to", "cloud", "--name", "done"), 1, []string{`the Migration "done" already exists`}},
 	}
+
 	for verb, reason := range map[string]string{"pause": "there is nothing to pause",
 		"resume": "there is nothing to resume", "status": "", "rollback": ""} {
 		rows[verb+" without a name"] = badInput{[]string{"migrate", verb}, 2, []string{"takes the name of one Migration"}}
@@ -379,5 +398,6 @@ func badMigrations() map[string]badInput {
 				[]string{fmt.Sprintf("the Migration done is Completed: %s", reason)}}
 		}
 	}
+
 	return rows
 }

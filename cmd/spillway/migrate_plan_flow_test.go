@@ -83,6 +83,7 @@ func TestMigratePlan_Requests(t *testing.T) {
 		p.mustRun(t, "migrate", "plan", "--to", "cloud")
 		return len(slices.DeleteFunc(p.Home.Reads(), func(read string) bool { return !strings.Contains(read, "/namespaces/app-") }))
 	}
+
 	if got := count(20); got > 2*20 {
 		t.Errorf("20 namespaces cost %d requests", got)
 	}

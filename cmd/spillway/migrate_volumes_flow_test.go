@@ -31,6 +31,7 @@ spec: {storageClassName: standard, volumeName: pv-0, accessModes: [ReadWriteOnce
 status: {phase: Bound, capacity: {storage: 10Gi}}`)
 	p.Home.PutYAML(t, "/api/v1/namespaces/shop/persistentvolumeclaims/data-db-copy-0",
 		`{metadata: {namespace: shop, name: data-db-copy-0}, spec: {storageClassName: other}}`)
+
 	p.Home.PutYAML(t, pvPath+"pv-0", `
 metadata: {name: pv-0, annotations: {pv.kubernetes.io/provisioned-by: disks}}
 spec:
@@ -114,10 +115,12 @@ func TestMigrate_VolumesDryRun(t *testing.T) {
 	expectOutput(t, p.mustRun(t, strings.Fields(command)...),
 		"PVC data-db-0 (10Gi, class standard", ") is copied to class fast of cloud")
 	p.Home.PutYAML(t, "/apis/storage.k8s.io/v1/storageclasses/standard", `{metadata: {name: standard}, provisioner: disks}`)
+
 	code, out, _ := p.run(t, strings.Fields(command)...)
 	if code != exitFailed {
 		t.Errorf("exit %d for a driver without a rehearsal", code)
 	}
+
 	expectOutput(t, out, ") is refused", "spillway migrate rehearse")
 	expectNoWrites(t, p)
 }
@@ -170,6 +173,7 @@ func TestMigrateRollback_SaysWhatIsLost(t *testing.T) {
 	p.putVolumeMigration(t, v1alpha1.MigrationMoving, clustertest.Transferred(clustertest.Copying))
 	p.expectRefusal(t, "migrate rollback db-to-cloud -n shop --discard-writes", "has no retained disk")
 	p.putVolumeMigration(t, v1alpha1.MigrationCompleted, clustertest.Transferred())
+
 	for _, row := range []struct{ flag, method, loss string }{
 		{"--discard-writes", "DiscardWrites", "PersistentVolume retained-0): all writes since 2027-01-15T05:00:00Z are lost"},
 		{"--overwrite-retained-disks", "OverwriteRetained", "the retained data of 2027-01-15T05:00:00Z is overwritten"},
@@ -219,6 +223,7 @@ func TestMigrateRelease(t *testing.T) {
 			p.expectRefusal(t, "migrate release "+name, "has not finished")
 		})
 	}
+
 	p.expectRefusal(t, "migrate release other -n shop", `there is no Migration "other"`)
 	p.Home.Drop(migrationsPath + "db-to-cloud")
 	p.putVolumeMigration(t, v1alpha1.MigrationCompleted, clustertest.Transferred())
@@ -227,6 +232,7 @@ func TestMigrateRelease(t *testing.T) {
 	expectNoWrites(t, p)
 	p.answerWith(t, transferStage(v1alpha1.MigrationCompleted,
 		clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) { t.Status.Phase = v1alpha1.TransferReleased })))
+
 	var result migrate.Result
 	out := p.mustRun(t, strings.Fields("migrate release db-to-cloud -n shop --yes -o json")...)
 	if err := json.Unmarshal([]byte(out), &result); err != nil {
@@ -251,6 +257,7 @@ func TestMigrateRelease_WithoutMigration(t *testing.T) {
 				t.Name = "elsewhere"
 				t.Spec.Namespace = "store"
 			}))
+
 			code, out, errs := p.run(t, strings.Fields("migrate release --yes --timeout 2s "+name)...)
 			if code != exitFailed || !strings.Contains(errs, "data-db-0 is held back: pod db-0 is not Ready") {
 				t.Errorf("%s: exit %d\n%s%s", name, code, out, errs)
@@ -270,10 +277,12 @@ func TestMigrateRollback_StopsWhenTransferFails(t *testing.T) {
 			blocked := ref(v1alpha1.MigrationRollingBack, 1, 0, "the disk is full")
 			blocked.status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionProgressing, Status: metav1.ConditionFalse, Reason: reason}}
 			p.answerWith(t, blocked)
+
 			code, out, errs := p.run(t, strings.Fields("migrate rollback db-to-cloud -n shop")...)
 			if code != exitFailed || strings.Contains(out, "Everything is back") {
 				t.Errorf("%s: exit %d\n%s%s", reason, code, out, errs)
 			}
+
 			expectOutput(t, errs, "the rollback of Migration db-to-cloud has stopped: the disk is full",
 				"spillway migrate resume db-to-cloud -n shop")
 		})
@@ -290,10 +299,12 @@ func TestMigrateRelease_RepeatsIgnoredRelease(t *testing.T) {
 		"spec": v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "cloud"}, Rollback: true,
 			Volumes: &v1alpha1.MigrationVolumes{Release: true}},
 		"status": ignored.status}))
+
 	command := strings.Fields("migrate release db-to-cloud -n shop --yes --timeout")
 	if code, out, errs := p.run(t, append(command, "500ms")...); code != exitFailed {
 		t.Errorf("without a controller: exit %d\n%s%s", code, out, errs)
 	}
+
 	p.expectVolumesSpec(t, `{}`)
 	p.answerWith(t, transferStage(v1alpha1.MigrationRolledBack, clustertest.Transferred()))
 	p.mustRun(t, append(command, "1m", "--no-wait")...)
@@ -307,10 +318,12 @@ func TestMigrateRelease_WithoutRetainedDisk(t *testing.T) {
 		t.Status.Reason = "PodNotReady"
 		t.Status.Message = "no pod is Ready"
 	})
+
 	p := withShop(t)
 	p.putVolumeMigration(t, v1alpha1.MigrationRolledBack, returned)
 	expectOutput(t, p.mustRun(t, strings.Fields("migrate release db-to-cloud -n shop --yes --no-wait")...), "No disk is retained")
 	p.expectVolumesSpec(t, `{"release":true}`)
+
 	code, out, errs := p.run(t, strings.Fields("migrate release volumetransfer/db-0 --yes --timeout 2s")...)
 	if code != exitFailed || !strings.Contains(errs, "data-db-0 is held back: no pod is Ready") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)

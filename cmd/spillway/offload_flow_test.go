@@ -23,15 +23,18 @@ func TestOffload_ListsWhatStays(t *testing.T) {
 		_, name, _ := strings.Cut(path, "/")
 		p.Home.PutYAML(t, "/apis/apps/v1/namespaces/shop/"+path, "{metadata: {name: "+name+", namespace: shop}, spec: {template: {spec: {"+spec+"}}}}")
 	}
+
 	p.Home.Written()
 	var result offload.Result
 	if err := json.Unmarshal([]byte(p.mustRun(t, "offload", "shop", "--dry-run", "-o", "json")), &result); err != nil {
 		t.Fatal(err)
 	}
+
 	got := map[string]string{}
 	for _, w := range result.Workloads {
 		got[w.Name] = "stays: " + w.StaysBecause + "."
 	}
+
 	for name, want := range map[string]string{
 		"deployment/api": "stays: .", "deployment/gpu": "node selector", "deployment/gang": "volcano", "daemonset/agent": "DaemonSet",
 	} {
@@ -39,6 +42,7 @@ func TestOffload_ListsWhatStays(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got[name], want)
 		}
 	}
+
 	var manifest v1alpha1.OffloadPolicy
 	out := p.mustRun(t, "offload", "shop", "--when", "burst", "--dry-run", "-o", "yaml")
 	if err := yaml.UnmarshalStrict([]byte(out), &manifest); err != nil || manifest.Kind != "OffloadPolicy" || manifest.Namespace != "shop" ||
@@ -58,6 +62,7 @@ func TestOffload_UpdatesOnlyWhatItIsTold(t *testing.T) {
 	if out := p.mustRun(t, "offload", "shop", "--when", "Burst", "--to", "cloud"); !strings.Contains(out, "unchanged") {
 		t.Errorf("the policy is changed:\n%s", out)
 	}
+
 	p.mustRun(t, "offload", "shop", "--when", "Always")
 	policy, err := p.Open(t, "home").Policies("shop").Get(t.Context(), "web", metav1.GetOptions{})
 	if err != nil {

@@ -27,6 +27,7 @@ func newKarpenterPair(t *testing.T) *pair {
 	p.RunControllers(t)
 	putMachine(t, p.Home, "own", "kubernetes.io/arch: amd64", "", "")
 	putMachine(t, p.Cloud, "warm", "kubernetes.io/arch: amd64, eks.amazonaws.com/nodegroup: system", "", "")
+
 	for name, spec := range map[string]string{
 		"on-demand": `limits: {cpu: 100}, template: {spec: {requirements: [
   {key: karpenter.sh/capacity-type, operator: In, values: [on-demand]},
@@ -45,6 +46,7 @@ func newKarpenterPair(t *testing.T) *pair {
 	} {
 		p.Cloud.PutYAML(t, "/apis/karpenter.sh/v1/nodepools/"+name, "{metadata: {name: "+name+"}, spec: {"+spec+"}}")
 	}
+
 	p.Home.Written()
 	p.Cloud.Written()
 	return p
@@ -58,12 +60,14 @@ func TestPeer_ProposesPools(t *testing.T) {
 		arch = "kubernetes.io/arch: "
 	)
 	const gpuTaint = "{key: nvidia.com/gpu, value: present, effect: NoSchedule}"
+
 	provider := func(status string, nodes ...[3]string) *pair {
 		p := newPair(t)
 		p.RunControllers(t)
 		for i, n := range nodes {
 			putMachine(t, p.Cloud, fmt.Sprint("n", i), n[0], n[1], n[2])
 		}
+
 		if status != "" {
 			p.Cloud.Put("/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status",
 				clustertest.Stored("kube-system", "cluster-autoscaler-status", nil,
@@ -71,6 +75,7 @@ func TestPeer_ProposesPools(t *testing.T) {
 		}
 		return p
 	}
+
 	const (
 		gke = arch + "amd64, cloud.google.com/gke-nodepool: "
 		aks = arch + "amd64, kubernetes.azure.com/agentpool: "
@@ -84,16 +89,19 @@ func TestPeer_ProposesPools(t *testing.T) {
 	elsewhere := provider("", [3]string{gke + "web"})
 	elsewhere.Cloud.PutYAML(t, "/api/v1/namespaces/scaling/configmaps/cluster-autoscaler-status",
 		`{metadata: {name: cluster-autoscaler-status, namespace: scaling}, data: {status: "nodeGroups: [{health: {maxSize: 4}, name: c-web-grp}]"}}`)
+
 	for name, selector := range map[string]string{"agent": "kubernetes.io/os: linux", "driver": "gpu: a100"} {
 		elsewhere.Cloud.PutYAML(t, "/apis/apps/v1/namespaces/ops/daemonsets/"+name, `{metadata: {name: `+name+`, namespace: ops},
   spec: {template: {spec: {nodeSelector: {`+selector+`}, containers: [{name: a, resources: {requests: {cpu: 2}}}]}}}}`)
 	}
+
 	mixed := provider("", [3]string{arch + "amd64"},
 		[3]string{arch + "amd64", "{key: node.kubernetes.io/unschedulable, effect: NoSchedule}"}, [3]string{arch + "arm64"},
 		[3]string{arch + "amd64, nvidia.com/gpu.product: Tesla-T4", gpuTaint, gpu},
 		[3]string{arch + "amd64, nvidia.com/gpu.product: A100", "", gpu})
 	unreadable := newKarpenterPair(t)
 	unreadable.Cloud.Deny("get nodepools", "get nodes", "get configmaps", "get priorityclasses")
+
 	got := map[string]string{}
 	for name, row := range map[string]struct {
 		*pair
@@ -151,6 +159,7 @@ func TestPeer_ProposedCommandSharesTheProposal(t *testing.T) {
 	if shared, borrowed := p.poolNames(t); shared != nil || borrowed != nil {
 		t.Fatalf("pools %v and %v were not chosen", shared, borrowed)
 	}
+
 	command := strings.Fields(result.Proposal.Command)[1:]
 	p.mustRun(t, command...)
 	var shared []v1alpha1.SharedPool
@@ -162,6 +171,7 @@ func TestPeer_ProposedCommandSharesTheProposal(t *testing.T) {
 			borrowed[len(borrowed)-1].Taints = []string{"kubernetes.io/arch=arm64"}
 		}
 	}
+
 	if diff := cmp.Diff(shared, p.Peering(t, "cloud", "home").Spec.Share.Pools); diff != "" {
 		t.Errorf("share.pools (-want +got):\n%s", diff)
 	}
@@ -171,6 +181,7 @@ func TestPeer_ProposedCommandSharesTheProposal(t *testing.T) {
 	if borrowed[0].Labels["karpenter.sh/capacity-type"] != "spot" || len(borrowed[0].Labels) != 1 {
 		t.Errorf("first pool: %+v, want only the label of spot nodes", borrowed[0])
 	}
+
 	p.Home.Written()
 	p.Cloud.Written()
 	p.mustRun(t, command...)
@@ -192,6 +203,7 @@ func TestPeer_UpTo(t *testing.T) {
 			t.Errorf("with %d CPUs: pools %v and %v, limit %v, spot %+v", cpu, shared, borrowed, share.Resources, spot)
 		}
 	}
+
 	for _, flags := range []string{"--up-to pods=3", "--up-to cpu=1 --share-resources cpu=2", "--up-to many"} {
 		t.Run(flags, func(t *testing.T) {
 			if code, _, errs := p.run(t, peerArgs(flags)...); code != exitUsage || !strings.Contains(errs, "--up-to") {
@@ -217,6 +229,7 @@ func TestPeer_AddsPoolsAndKeepsTheRest(t *testing.T) {
 			t.Fatalf("after %q: shared %v, borrowed %v", run.flags, shared, borrowed)
 		}
 	}
+
 	shared := p.Peering(t, "cloud", "home").Spec.Share.Pools
 	borrowed := p.Peering(t, "home", "cloud").Spec.Borrow.Pools
 	got, _ := json.Marshal([]any{shared[2].Grows, shared[4].Grows, borrowed[1].Labels["gpu"],
@@ -234,6 +247,7 @@ func TestPeer_RefusesWrongPools(t *testing.T) {
 	for i := range v1alpha1.MaxPools + 1 {
 		many += fmt.Sprintf(" --pool p%d:n=%[1]d", i)
 	}
+
 	const grows = "--pool spot --pool-up-to spot:cpu=8,memory=8Gi "
 	for flags, want := range map[string]string{
 		"--pool sport":                            "use one of these: a100, graviton, on-demand, paused, spot, system",
@@ -276,6 +290,7 @@ func TestPeer_PoolsNeedCurrentCRDs(t *testing.T) {
 		p.mustRun(t, peerArgs("--dry-run")...)
 		serve(s, "pools")
 	}
+
 	expectNoWrites(t, p)
 	p.mustRun(t, peerArgs("--pool system")...)
 }

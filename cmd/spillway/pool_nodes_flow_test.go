@@ -20,9 +20,11 @@ func withSecondNode(t *testing.T, podsOnFirst int) *pair {
 	p.Home.Put("/apis/spillway.dev/v1alpha1/peerings/cloud",
 		clustertest.Stored("", "cloud", nil, object{"spec": object{"clusterID": "id-cloud", "borrow": object{}}}))
 	p.Home.Put("/api/v1/nodes/spillway-cloud", clustertest.Stored("", "spillway-cloud", object{v1alpha1.LabelPeer: "cloud"}, nil))
+
 	for i := range podsOnFirst {
 		p.addPod(fmt.Sprintf("web-7-%02d", i), "web-7")
 	}
+
 	p.Home.Put(gpuNodePath, clustertest.Stored("", "spillway-cloud.gpu", object{v1alpha1.LabelPeer: "cloud", v1alpha1.LabelPool: "gpu"}, nil))
 	pod := clustertest.Stored("shop", "train-0", object{"group": "train"}, object{"spec": object{"nodeName": "spillway-cloud.gpu"}})
 	pod["metadata"].(object)["ownerReferences"] = []any{object{"kind": "ReplicaSet", "name": "train", "controller": true}}

@@ -47,6 +47,7 @@ func TestPredictions(t *testing.T) {
 			}
 		})
 	}
+
 	if len(seen) != 6 || slices.Min(slices.Collect(maps.Values(seen))) < 5 {
 		t.Errorf("too few cases of some kind and result: %v", seen)
 	}
@@ -112,17 +113,21 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w.put("/apis/storage.k8s.io/v1/storageclasses/spillway", "{metadata: {name: spillway}, provisioner: %s}", v1alpha1.VolumeProvisioner)
 	w.put("/api/v1/namespaces/billing", "{metadata: {name: billing}}")
 	w.put("/api/v1/namespaces/billing/services/db", "{metadata: {name: db, namespace: billing}}")
+
 	for _, peer := range []string{"east", "west", "old"} {
 		w.addPeer(peer)
 	}
+
 	for i := range 30 {
 		w.addCase(fmt.Sprint("case-", i), []string{"Burst", "Allowed", "Migration"}[i%3])
 	}
+
 	var err error
 	w.policies, err = offload.NewPolicies(w.Open(t, "home").Config)
 	w.must(err)
 	w.start(w.policies.Run)
 	w.await("the caches have synced", w.policies.Synced)
+
 	for i := range w.cases {
 		w.addPods(&w.cases[i])
 	}
@@ -152,6 +157,7 @@ func (w *world) addPeer(name string) {
 	w.put("/apis/spillway.dev/v1alpha1/peerings/"+name, `{metadata: {name: %s, labels: {region: %s}}, spec: {borrow: {}},
 		status: {observedGeneration: 1, podRestrictions: {podSecurity: %q, volumes: %q}, conditions: [{type: %s, status: "True"}]}}`,
 		name, w.pick("eu", "us"), level, volumes, v1alpha1.ConditionNodeReady)
+
 	largest := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(w.pick("8", "2"))}
 	info := nodepool.Info{PoolCapacity: v1alpha1.PoolCapacity{Nodes: 100, LargestNode: largest}}
 	w.must(yaml.Unmarshal(fmt.Appendf(nil, "[{count: 100, free: {cpu: %q}}]", largest.Cpu()), &info.FreeNodes))
@@ -160,10 +166,12 @@ func (w *world) addPeer(name string) {
 	maps.Copy(node.Labels, map[string]string{v1alpha1.LabelPeer: name, v1alpha1.LabelPeerPrefix + name: "", v1alpha1.LabelPool: "main", "disk": w.pick("ssd", "hdd")})
 	node.Annotations = map[string]string{v1alpha1.AnnotationCapacity: info.Encode(), v1alpha1.AnnotationPodSecurity: level, v1alpha1.AnnotationVolumes: volumes}
 	node.Status.Allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("800"), corev1.ResourcePods: resource.MustParse("800")}
+
 	node.Spec.Taints = []corev1.Taint{nodepool.ParseTaint(v1alpha1.TaintVirtualNode + "=" + name)}
 	if name == "west" && w.random.IntN(2) == 0 {
 		node.Spec.Taints = append(node.Spec.Taints, nodepool.ParseTaint("spot"))
 	}
+
 	node.Spec.Unschedulable = name == "old"
 	if name != "old" {
 		w.nodes = append(w.nodes, &node)
@@ -180,6 +188,7 @@ func (w *world) addCase(ns, kind string) {
 		w.put("/api/v1/namespaces/"+ns+"/persistentvolumeclaims/data", "{metadata: {name: data, namespace: %s}, spec: {storageClassName: spillway, volumeName: %[1]s}}", ns)
 		w.put("/api/v1/persistentvolumes/"+ns, "{metadata: {name: %s, labels: {%s: %q}}}", ns, v1alpha1.LabelPeer, w.pick("old", "east", "west", ""))
 	}
+
 	spec := fmt.Sprintf(`{nodeSelector: {%s}, tolerations: [%s], volumes: [{name: data, %s}], containers: [{name: app, image: app,
 		env: [{name: DB, value: %q}], resources: {requests: {cpu: %q}}, %s}]}`,
 		w.pick("", "", "disk: ssd"), w.pick("", "{key: spot, operator: Exists}"), volume, w.pick("db.billing.svc:5432", "none"), w.pick("1", "1", "4"),
@@ -190,6 +199,7 @@ func (w *world) addCase(ns, kind string) {
 			selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}}, spec: %s}}}`, ns, spec)
 		return
 	}
+
 	w.put("/apis/spillway.dev/v1alpha1/namespaces/"+ns+"/offloadpolicies/all", "{metadata: {name: all, namespace: %s}, spec: {when: %s, peers: [%s]}}",
 		ns, kind, w.pick("", "{name: west}", "{selector: {matchLabels: {disk: ssd}}}"))
 }
@@ -199,6 +209,7 @@ func (w *world) addPods(c *worldCase) {
 	if c.kind == "Migration" {
 		return
 	}
+
 	pod := &corev1.Pod{}
 	w.must(yaml.Unmarshal(fmt.Appendf(nil, `{apiVersion: v1, kind: Pod, metadata: {namespace: %s, ownerReferences: [{kind: ReplicaSet, name: web, controller: true}]},
 		spec: %s, status: {phase: Pending}}`, c.namespace, c.spec), pod))
@@ -208,6 +219,7 @@ func (w *world) addPods(c *worldCase) {
 	pod.Labels = steered.Labels
 	pod.Annotations = map[string]string{v1alpha1.AnnotationPolicy: steered.Policy}
 	maps.Copy(pod.Annotations, steered.Annotations)
+
 	running := pod.DeepCopy()
 	running.Name = "running"
 	running.UID = types.UID(c.namespace + "-running")
@@ -228,6 +240,7 @@ func (w *world) predict() map[string]prediction {
 		Drain struct{ Stranded []struct{ Pod string } }
 	}
 	w.runJSON(&drained, "drain", "old", "--dry-run")
+
 	out := map[string]prediction{}
 	for _, c := range w.cases {
 		p := prediction{stranded: slices.Contains(drained.Drain.Stranded, struct{ Pod string }{c.namespace + "/running"})}
@@ -236,6 +249,7 @@ func (w *world) predict() map[string]prediction {
 			Error struct{ Message string }
 			Check *struct{ Breaks, Notes []string }
 		}
+
 		if c.kind != "Migration" {
 			w.runJSON(&result, "explain", "pod/new", "-n", c.namespace)
 		} else {
@@ -249,6 +263,7 @@ func (w *world) predict() map[string]prediction {
 				}
 			}
 		}
+
 		for _, pool := range result.Pools {
 			p.messages = append(p.messages, pool.Mismatch)
 			if pool.Mismatch == "" {
@@ -257,6 +272,7 @@ func (w *world) predict() map[string]prediction {
 		}
 		out[c.namespace] = p
 	}
+
 	return out
 }
 
@@ -298,6 +314,7 @@ func (w *world) eventsUntil(namespace string) (decision string, warnings []strin
 	w.await("the placer has decided in "+namespace, func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
+
 		warnings = nil
 		return slices.ContainsFunc(w.events[namespace], func(event string) bool {
 			warning, isWarning := strings.CutPrefix(event, "Careful: ")
@@ -335,6 +352,7 @@ func (w *world) compare(c worldCase, p prediction) {
 		did = fmt.Sprint(decision, warnings)
 		agrees = refused == (len(p.peers) == 0) && (refused || slices.Equal(warnings, p.messages))
 	}
+
 	if !agrees {
 		w.t.Errorf("%s, %s: the commands predict %+v\nthe controller: %s\npod: %s", c.namespace, c.kind, p, did, c.spec)
 	}

@@ -30,6 +30,7 @@ func TestUnreachable(t *testing.T) {
 		}
 		p.Home.Put(path, object)
 	}
+
 	migrate := func(args string) string {
 		code, out, _ := p.run(t, strings.Fields("migrate -n shop --dry-run "+args)...)
 		text := fmt.Sprintf("exit code %d\n", code)
@@ -40,12 +41,14 @@ func TestUnreachable(t *testing.T) {
 		}
 		return text
 	}
+
 	explain := func(object string) string {
 		_, out, _ := p.run(t, "explain", "-n", "shop", object)
 		_, section, _ := strings.Cut(out, "\nTraffic in a peer\n")
 		section, _, _ = strings.Cut(section, "\n\n")
 		return section
 	}
+
 	cases := map[string]string{
 		"migrate":          migrate("deployment/web statefulset/queue --to cloud"),
 		"migrate, allowed": migrate("deployment/web --to cloud --allow-unreachable"),
@@ -53,6 +56,7 @@ func TestUnreachable(t *testing.T) {
 		"explain pod":      explain("pod/web-0"),
 		"explain service":  explain("service/web"),
 	}
+
 	p.Home.Deny("get networkpolicies")
 	cases["migrate, forbidden"] = migrate("deployment/web --to cloud")
 	cases["explain pod, forbidden"] = explain("pod/web-0")

@@ -27,6 +27,7 @@ func (p *pair) putProvider(t *testing.T, name string, status v1alpha1.PeeringSta
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.Home.Put("/api/v1/namespaces/spillway-system/configmaps/"+v1alpha1.InventoryPrefix+name,
 		clustertest.Stored("spillway-system", v1alpha1.InventoryPrefix+name, nil,
 			map[string]any{"data": map[string]any{residency.InventoryKey: string(inventory)}}))
@@ -44,6 +45,7 @@ func withViolation(t *testing.T) *pair {
 			Objects: map[residency.Kind]int{residency.Service: 1}},
 		residency.NamespaceInventory{Namespace: "shop", RemoteNamespace: "shop-home",
 			Objects: map[residency.Kind]int{residency.Pod: 4, residency.Secret: 2}})
+
 	p.putProvider(t, "edge", v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesAll,
 		Violations: []v1alpha1.Violation{{Namespace: "shop", Pods: 3, Message: rule}}},
 		residency.NamespaceInventory{Namespace: "shop",
@@ -95,20 +97,24 @@ func TestAudit_FiltersAndFormats(t *testing.T) {
 					Namespaces []struct{ Namespace string }
 				}
 			}
+
 			if err := json.Unmarshal([]byte(out), &result); err != nil {
 				t.Fatalf("audit %s: %v\n%s", args, err, out)
 			}
+
 			got := fmt.Sprint(result.OK)
 			for _, peer := range result.Peers {
 				for _, ns := range peer.Namespaces {
 					got += " " + peer.Name + "/" + ns.Namespace
 				}
 			}
+
 			if got != want || result.OK != (code == exitOK) {
 				t.Errorf("audit %s: exit %d and %q, want %q", args, code, got, want)
 			}
 		})
 	}
+
 	for format, want := range map[string]string{"yaml": "remoteNamespace: shop-home", "wide": "0            shop-home"} {
 		t.Run(format, func(t *testing.T) {
 			if out := p.mustRun(t, "audit", "cloud", "-o", format); !strings.Contains(out, want) {
@@ -135,12 +141,14 @@ func TestAudit_ReportsMistakes(t *testing.T) {
 	p.Home.PutYAML(t, "/api/v1/namespaces/closed", `metadata: {name: closed, labels: {spillway.dev/offload: "false"}}`)
 	p.Home.PutYAML(t, "/api/v1/namespaces/eu", `metadata: {name: eu, annotations: {spillway.dev/peer-selector: region=eu}}`)
 	p.Home.PutYAML(t, "/api/v1/namespaces/eu/secrets/db", `metadata: {name: db, namespace: eu, annotations: {spillway.dev/offload: disabled}}`)
+
 	mistakes := []string{`closed: its label spillway.dev/offload has the unknown value "false"`, "eu/db: its annotation spillway.dev/offload has no effect",
 		"-n eu annotate secret db spillway.dev/offload-"}
 	code, out, _ := p.run(t, "audit")
 	if code != exitFailed {
 		t.Errorf("exit %d", code)
 	}
+
 	expectOutput(t, out, append(mistakes, "closed      invalid: nothing new leaves", "eu          peers with region=eu")...)
 	_, out, _ = p.run(t, "status")
 	expectOutput(t, out, mistakes...)
@@ -196,6 +204,7 @@ func TestStatus_ReportsViolations(t *testing.T) {
 	if out := p.mustRun(t, "status"); !strings.Contains(out, want) {
 		t.Errorf("output lacks %q:\n%s", want, out)
 	}
+
 	var result struct {
 		Peerings []struct{ Violations []v1alpha1.Violation }
 	}
@@ -216,6 +225,7 @@ func TestStatus_WarnsOfOpenServicesWithSeveralProviders(t *testing.T) {
 			t.Errorf("%s: want %d notes:\n%s", when, want, out)
 		}
 	}
+
 	check("two providers", 1)
 	check("one of two providers", 1, "edge")
 	p.Home.Drop("/apis/spillway.dev/v1alpha1/peerings/cloud")

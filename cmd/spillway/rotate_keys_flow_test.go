@@ -22,6 +22,7 @@ func TestRotateTunnelKeys_Refused(t *testing.T) {
 			}
 		})
 	}
+
 	if written := p.Home.Written(); len(written) > 0 {
 		t.Errorf("wrote %v", written)
 	}

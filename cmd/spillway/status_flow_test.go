@@ -44,16 +44,19 @@ func TestStatus_PeeringNamedServices(t *testing.T) {
 	if out := p.mustRun(t, "status", "services"); strings.Contains(out, hint) {
 		t.Errorf("got the hint although the Peering does not exist:\n%s", out)
 	}
+
 	p.Home.Put("/apis/spillway.dev/v1alpha1/peerings/services", clustertest.Stored("", "services", nil, map[string]any{
 		"spec": map[string]any{"clusterID": "id-cloud", "share": map[string]any{}}}))
 	if out := p.mustRun(t, "status", "services"); !strings.Contains(out, "No Service is exported") || !strings.Contains(out, hint) {
 		t.Errorf("status services:\n%s", out)
 	}
+
 	p.Home.NoMCS = true
 	if code, _, errs := p.run(t, "status", "services"); code != exitFailed ||
 		!strings.Contains(errs, "services.enabled=true. There is also a Peering") || !strings.Contains(errs, hint) {
 		t.Errorf("without the CRDs: exit %d: %s", code, errs)
 	}
+
 	for _, name := range []string{"peering/services", "peerings/services"} {
 		t.Run(name, func(t *testing.T) {
 			if out := p.mustRun(t, "status", name); !strings.Contains(out, "services   share") {

@@ -53,9 +53,11 @@ func TestStrandedPods(t *testing.T) {
 					}
 				})
 			}
+
 			if slices.ContainsFunc(p.Home.Written(), isEviction) {
 				t.Errorf("written: %v", p.Home.Written())
 			}
+
 			p.mustRun(t, "drain", "cloud", "--force")
 			if p.countPods() != 0 {
 				t.Error("pods are left after --force")

@@ -25,6 +25,7 @@ metadata:
   annotations: {spillway.dev/transferred-by: db-0}
   finalizers: [spillway.dev/volume]
 spec: {claimRef: {namespace: shop, name: data-db-0}}`)
+
 	p.Cloud.PutYAML(t, "/api/v1/namespaces/shop-1f2e/persistentvolumeclaims/twin", `
 metadata:
   namespace: shop-1f2e
@@ -54,6 +55,7 @@ func TestGuards_RefuseWhilePeerHasOnlyCopy(t *testing.T) {
 				"spillway migrate statefulset/db -n shop --to home --volumes", "--discard-volumes")
 		})
 	}
+
 	p.expectRefusal(t, "unpeer home --context cloud --force", "- shop-1f2e/twin: ", "--discard-volumes")
 	expectOutput(t, p.mustRun(t, "unpeer", "cloud", "--dry-run"), "This would be refused", "shop/data-db-0")
 	p.Home.Deny("get volumetransfers")
@@ -68,6 +70,7 @@ func TestGuards_RefuseDuringTransfer(t *testing.T) {
 			p.expectRefusal(t, command, "- shop/data-db-0: its transfer to cloud is in progress")
 		})
 	}
+
 	p.Cloud.PutYAML(t, "/api/v1/namespaces/shop-1f2e/pods/mover", `
 metadata: {namespace: shop-1f2e, name: mover, labels: {`+v1alpha1.LabelOrigin+`: id-home, batch.kubernetes.io/job-name: receiver}}
 spec: {containers: [{name: mover, args: [mover]}]}`)
@@ -112,6 +115,7 @@ spec:
   nodeName: spillway-cloud
   nodeSelector: {spillway.dev/peer: cloud}
   volumes: [{name: data, persistentVolumeClaim: {claimName: data-db-0}}]`)
+
 	expectOutput(t, p.mustRun(t, "drain", "cloud", "--discard-volumes"), "Leaving shop/data-db-0 behind", "1 pod evicted")
 	if writes := p.writesTo("persistentvolumes"); len(writes) > 0 {
 		t.Errorf("written: %v", writes)
@@ -128,6 +132,7 @@ func TestStatus_ListsTransfersAndRetainedDisks(t *testing.T) {
 		"VolumeTransfer db-1 in namespace shop: data-db-1 to cloud: Copying, 3.0GiB of 8.0GiB in round 2",
 		"Retained disk of shop/data-db-0 (at home, 10Gi, PersistentVolume retained-0), retained for ",
 		"To release it: spillway migrate release volumetransfer/db-0")
+
 	var overview status.Overview
 	if err := json.Unmarshal([]byte(p.mustRun(t, "status", "-o", "json")), &overview); err != nil {
 		t.Fatal(err)
@@ -135,6 +140,7 @@ func TestStatus_ListsTransfersAndRetainedDisks(t *testing.T) {
 	if len(overview.Transfers) != 1 || len(overview.RetainedDisks) != 1 || overview.RetainedDisks[0].Since == nil {
 		t.Errorf("transfers %+v, retained disks %+v", overview.Transfers, overview.RetainedDisks)
 	}
+
 	p.Home.Deny("get volumetransfers")
 	p.mustRun(t, "status")
 }

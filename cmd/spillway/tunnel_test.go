@@ -26,6 +26,7 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
+
 	atHome := p.Peering(t, "home", "cloud")
 	atCloud := p.Peering(t, "cloud", "home")
 	for _, side := range []struct {
@@ -37,10 +38,12 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 			t.Errorf("Peering %s (-want +got):\n%s", side.local.Name, diff)
 		}
 	}
+
 	p.Home.Written()
 	p.Cloud.Written()
 	p.mustRun(t, "peer", "--remote-context", "cloud")
 	expectNoWrites(t, p)
+
 	var result peer.Result
 	if err := json.Unmarshal([]byte(p.mustRun(t, "peer", "--remote-context", "cloud", "--endpoint", "auto", "--api-via",
 		"tunnel", "-o", "json")),
@@ -53,6 +56,7 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 	if got := p.Peering(t, "home", "cloud").Spec.Tunnel.Endpoints; len(got) > 0 {
 		t.Errorf("--endpoint auto left %v", got)
 	}
+
 	p.mustRun(t, "peer", "--remote-context", "cloud", "--tunnel", "Off")
 	off := p.Peering(t, "home", "cloud")
 	if peerings.ModeOf(off) != v1alpha1.TunnelModeOff || off.Spec.API.Via != v1alpha1.APIDirect {
@@ -71,9 +75,11 @@ func TestPeer_WithoutGatewaysPrintsHint(t *testing.T) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
+
 	if got := p.Peering(t, "home", "cloud").Spec.Tunnel; got != nil {
 		t.Errorf("wrote %+v", got)
 	}
+
 	p.AddGateways()
 	if out := p.mustRun(t, "peer", "--remote-context", "cloud"); !strings.Contains(out, "✓ tunnel: TunnelUp") {
 		t.Errorf("output after adding gateways:\n%s", out)
@@ -85,10 +91,12 @@ func TestPeer_NoHandshake(t *testing.T) {
 	clustertest.RunController(t, p.Open(t, "home"), "")
 	(&clustertest.Controller{C: p.Open(t, "cloud"), NoHandshake: true}).Run(t)
 	p.AddGateways()
+
 	code, out, errs := p.run(t, "peer", "--remote-context", "cloud", "--tunnel", "tunnel", "--timeout", "5s")
 	if code != exitFailed || !strings.Contains(out, "✗ tunnel: TunnelUp") {
 		t.Errorf("exit %d:\n%s", code, out)
 	}
+
 	for _, want := range []string{`in the provider (context "cloud") TunnelUp is False (NoHandshake)`, "Open UDP 51820",
 		"`spillway doctor cloud --context home --remote-context cloud`"} {
 		if !strings.Contains(errs, want) {
@@ -116,11 +124,13 @@ func TestPeer_CreatesPeeringsWithNetworkPending(t *testing.T) {
 	p.RunControllers(t)
 	p.AddGateways()
 	p.mustRun(t, "peer", "--remote-context", "cloud")
+
 	for context, name := range map[string]string{"home": "cloud", "cloud": "home"} {
 		revisions, err := p.Open(t, context).Peerings.Watch(t.Context(), metav1.ListOptions{ResourceVersion: "1"})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		created, ok := (<-revisions.ResultChan()).Object.(*v1alpha1.Peering)
 		revisions.Stop()
 		if !ok || !metav1.HasAnnotation(created.ObjectMeta, v1alpha1.AnnotationNetworkPending) {

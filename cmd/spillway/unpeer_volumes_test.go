@@ -49,14 +49,17 @@ func TestUnpeer_KeepsDataInProvider(t *testing.T) {
 				p.mustRun(t, "peer", "--remote-context", "cloud")
 			})
 			row.prepare(t, p)
+
 			out := p.mustRun(t, row.args...)
 			if !strings.Contains(out, "spillway unpeer --context") || !strings.Contains(out, "deletes the data") {
 				t.Errorf("unpeer does not say what is left:\n%s", out)
 			}
+
 			kept, err := p.Open(t, "cloud").Peerings.Get(t.Context(), "home", metav1.GetOptions{})
 			if err != nil || kept.DeletionTimestamp != nil || kept.Spec.Share == nil {
 				t.Fatalf("the provider no longer shares (%v):\n%s", err, out)
 			}
+
 			p.mustRun(t, "unpeer", "--context", "cloud", "home", "--force")
 			if list, err := p.Open(t, "cloud").Peerings.List(t.Context(), metav1.ListOptions{}); err != nil || len(list.Items) != 0 {
 				t.Errorf("after the printed command, the provider has %v (%v)", list, err)
@@ -73,6 +76,7 @@ func TestUnpeer_NamesPVCsOfTheConsumer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.Cloud.Put("/api/v1/namespaces/shop-1f2e/persistentvolumeclaims/data", map[string]any{"metadata": map[string]any{
 		"name": "data", "namespace": "shop-1f2e", "labels": map[string]any{v1alpha1.LabelOrigin: peering.Spec.ClusterID}}})
 	if out := p.mustRun(t, "unpeer", "--context", "cloud", "home", "--dry-run"); !strings.Contains(out, "shop-1f2e/data") {

@@ -59,6 +59,7 @@ func clientVersion() versionInfo {
 	if !ok {
 		return b
 	}
+
 	for _, module := range info.Deps {
 		if module.Path == "k8s.io/client-go" {
 			b.Kubernetes = module.Version
@@ -80,6 +81,7 @@ func versionCommand(term console.Terminal) *cobra.Command {
 			if err := console.CheckFormat(format, console.FormatJSON, console.FormatYAML); err != nil {
 				return err
 			}
+
 			b := clientVersion()
 			if !client {
 				b.Cluster = readServerVersion(cmd.Context(), at)
@@ -87,6 +89,7 @@ func versionCommand(term console.Terminal) *cobra.Command {
 			if format != "" {
 				return console.AsFailure(console.Print(term.Out, format, b))
 			}
+
 			_, err := fmt.Fprintf(term.Out, "spillway %s (commit %s, %s, %s, Kubernetes libraries %s)\n", b.Version,
 				console.OrDash(b.Commit), b.Go,
 				b.Platform, b.Kubernetes)
@@ -99,6 +102,7 @@ func versionCommand(term console.Terminal) *cobra.Command {
 			return console.AsFailure(err)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cluster.AddFlags(cmd.Flags(), &at, nil)
 	cmd.Flags().BoolVar(&client, "client", false, "print the client version only; do not contact a cluster")

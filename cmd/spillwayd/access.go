@@ -39,10 +39,12 @@ func newGuard(access string, config *rest.Config, log *zap.Logger) (*httpauth.Au
 	default:
 		return nil, fmt.Errorf("--http-access %q: use %s or %s", access, accessEverybody, accessAuthorized)
 	}
+
 	client, err := httpauth.NewReviewClient(config)
 	if err != nil {
 		return nil, err
 	}
+
 	reviews, err := httpauth.NewDelegatedAuth(client, nil)
 	if err != nil {
 		return nil, err
@@ -58,6 +60,7 @@ func serveDebug(ctx context.Context, address string, log *zap.Logger) {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+
 	limits := httpserver.SmallLimits()
 	limits.WriteTimeout = 0
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)

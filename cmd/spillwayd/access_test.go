@@ -38,16 +38,19 @@ func TestHealth_Access(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			listener, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			candidate := leader.New(leader.Config{Client: fake.NewClientset(), Log: zap.NewNop()})
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error, 1)
 			go func() {
 				done <- newHealthServer(candidate, nil, guard, zap.NewNop()).Run(ctx, remoteListener{listener})
 			}()
+
 			client := http.Client{Timeout: 10 * time.Second,
 				Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 			for path, want := range map[string]int{
@@ -66,6 +69,7 @@ func TestHealth_Access(t *testing.T) {
 					}
 				})
 			}
+
 			cancel()
 			if err := <-done; err != nil {
 				t.Error(err)

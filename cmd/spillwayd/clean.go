@@ -33,6 +33,7 @@ func cleanCommand() *cobra.Command {
 			return cleaner.Run(cmd.Context(), httpPort, log)
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&stateFile, "state-file", defaultStateFile, "the agent's state file")
 	f.BoolVar(&stay, "stay", false, "keep running until terminated, retry on failure, and pass /readyz once the node is clean")

@@ -29,6 +29,7 @@ func (o *clientOptions) restConfig() (*rest.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load the cluster's configuration: %w (set --kubeconfig, or run in a cluster)", err)
 	}
+
 	config.QPS = -1
 	config.DisableCompression = true // not worth the CPU within a cluster
 	config.UserAgent = "spillwayd"

@@ -59,6 +59,7 @@ func controllerCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runController(cmd.Context(), o) },
 	}
+
 	f := cmd.Flags()
 	o.client.addFlags(f)
 	f.StringVar(&o.identity, "identity", defaultIdentity(),
@@ -85,6 +86,7 @@ func runController(ctx context.Context, o controllerOptions) error {
 		return err
 	}
 	defer func() { _ = log.Sync() }() // Sync fails if stderr is a pipe
+
 	network, err := o.network.parse()
 	if err != nil {
 		return err
@@ -92,6 +94,7 @@ func runController(ctx context.Context, o controllerOptions) error {
 	if _, err := o.usage.parse(); err != nil {
 		return err
 	}
+
 	config, err := o.client.restConfig()
 	if err != nil {
 		return err
@@ -99,6 +102,7 @@ func runController(ctx context.Context, o controllerOptions) error {
 	if len(network.DNS.Upstream) == 0 {
 		network.DNS.Upstream = resolvconf.ClusterNameservers(config)
 	}
+
 	client, err := newProtobufClient(config)
 	if err != nil {
 		return err
@@ -106,6 +110,7 @@ func runController(ctx context.Context, o controllerOptions) error {
 	if o.debugAddress != "" {
 		go serveDebug(ctx, o.debugAddress, log)
 	}
+
 	clusterID, err := peeringclient.OwnID(ctx, client)
 	if err != nil {
 		return err
@@ -113,11 +118,13 @@ func runController(ctx context.Context, o controllerOptions) error {
 	if err := ensureSystemNamespace(ctx, client); err != nil {
 		return err
 	}
+
 	flush, err := o.tracing.start(ctx, o.identity, clusterID)
 	if err != nil {
 		return err
 	}
 	defer flush()
+
 	return o.serveAndElect(ctx, peering.Config{
 		REST: config, Client: client, ClusterID: clusterID, Network: network, Services: o.services, Log: log.With(zap.String("cluster", clusterID)),
 	})
@@ -129,41 +136,51 @@ func runController(ctx context.Context, o controllerOptions) error {
 func (o *controllerOptions) serveAndElect(ctx context.Context, cfg peering.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var servers sync.WaitGroup
 	defer servers.Wait()
+
 	serveCtx, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
+
 	listener, err := o.health.listen()
 	if err != nil {
 		return err
 	}
+
 	guard, err := newGuard(o.health.access, cfg.REST, cfg.Log)
 	if err != nil {
 		return err
 	}
+
 	candidate := o.newCandidate(cfg, replicaPort(listener))
 	onePort, err := o.listenOnePort()
 	if err != nil {
 		return err
 	}
+
 	policies, webhook, err := o.webhook.start(serveCtx, cfg, candidate.Leader, &servers)
 	if err != nil {
 		return err
 	}
+
 	cfg.Policies = policies
 	if webhook != nil {
 		defer context.AfterFunc(ctx, webhook.Drain)()
 	}
+
 	kubelets, err := o.kubelet.start(serveCtx, cfg.Client, cfg.Log)
 	if err != nil {
 		return err
 	}
+
 	drainStreams := kubelets.drainAfter(ctx, o.health.drainStreams)
 	servers.Go(func() { serveOnePort(serveCtx, onePort, kubelets, cfg.Log) })
 	services, err := o.ready.start(serveCtx, cfg, &servers)
 	if err != nil {
 		return err
 	}
+
 	var healthErr error // written before ctx is cancelled
 	if listener != nil {
 		server := newHealthServer(candidate, readinessCheck(ctx, policies, webhook, services), guard, cfg.Log)
@@ -173,14 +190,17 @@ func (o *controllerOptions) serveAndElect(ctx context.Context, cfg peering.Confi
 			}
 		})
 	}
+
 	err = candidate.Run(ctx, func(ctx context.Context) error { return o.runControllers(ctx, webhook, kubelets, cfg) })
 	if err != nil {
 		return err
 	}
+
 	select {
 	case <-time.After(o.health.drain):
 	case <-serveCtx.Done():
 	}
+
 	drainStreams()
 	stopServing()
 	servers.Wait()
@@ -207,6 +227,7 @@ func readinessCheck(ctx context.Context, policies *offload.Policies, webhook *ad
 		case !services.Synced():
 			return errors.New("the cache of Services with public DNS names has not synced yet")
 		}
+
 		return nil
 	}
 }

@@ -38,6 +38,7 @@ func (o *healthOptions) addFlags(f *pflag.FlagSet) {
 	if inCluster() {
 		drain = inClusterDrainPeriod
 	}
+
 	f.StringVar(&o.address, "http-address", "",
 		"serve /healthz, /readyz and /metrics on this address; in a cluster, replicas also watch each other on this port (default: "+
 			inClusterHTTPAddress+" in a cluster; otherwise off)")
@@ -58,6 +59,7 @@ func (o *healthOptions) listen() (net.Listener, error) {
 	if address == "" {
 		return nil, nil
 	}
+
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("--http-address: %w", err)

@@ -58,12 +58,14 @@ func (o *kubeletOptions) parse() (addr netip.Addr, err error) {
 	if (o.certFile == "") != (o.keyFile == "") {
 		return addr, fmt.Errorf("--kubelet-cert-file and --kubelet-key-file must be set together")
 	}
+
 	if o.address == "" {
 		if o.certFile != "" {
 			return addr, fmt.Errorf("--kubelet-cert-file needs --kubelet-address")
 		}
 		return addr, nil
 	}
+
 	addr, err = netip.ParseAddr(o.address)
 	addr = addr.Unmap()
 	switch {
@@ -74,6 +76,7 @@ func (o *kubeletOptions) parse() (addr netip.Addr, err error) {
 	case o.port == 0:
 		return netip.Addr{}, fmt.Errorf("--kubelet-port 0: set it to the first port to use")
 	}
+
 	return addr, nil
 }
 
@@ -92,6 +95,7 @@ func (o *kubeletOptions) start(ctx context.Context, client kubernetes.Interface,
 	if err != nil || !addr.IsValid() {
 		return nil, err
 	}
+
 	certificate, err := kubelet.NewCertificate(kubelet.CertificateConfig{
 		CertFile: o.certFile, KeyFile: o.keyFile, Client: client, Name: "spillway", Address: addr, Approve: o.approve,
 		Signer: o.signer, Log: log,
@@ -99,21 +103,25 @@ func (o *kubeletOptions) start(ctx context.Context, client kubernetes.Interface,
 	if err != nil {
 		return nil, err
 	}
+
 	clientCA, err := dynamiccertificates.NewDynamicCAFromConfigMapController(
 		"client-ca", metav1.NamespaceSystem, authenticationConfigMap, clientCAKey, client)
 	if err != nil {
 		return nil, fmt.Errorf("watch ConfigMap %s/%s: %w", metav1.NamespaceSystem, authenticationConfigMap, err)
 	}
+
 	go clientCA.Run(ctx, 1)
 	go func() {
 		if err := certificate.Run(ctx); err != nil {
 			log.Error("cannot get a certificate for the kubelet API", zap.Error(err))
 		}
 	}()
+
 	auth, err := kubelet.NewAuth(kubelet.AuthConfig{Client: client, ClientCA: clientCA})
 	if err != nil {
 		return nil, err
 	}
+
 	k := &kubeletAPI{auth: auth, usage: kubelet.NewUsage(kubelet.UsageConfig{Log: log}), log: log}
 	k.cfg = kubelet.ServerConfig{Address: addr, FirstPort: o.port, Certificate: certificate.Get, Handler: k.handler, Log: log}
 	if o.sharedPort != 0 {

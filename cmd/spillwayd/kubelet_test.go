@@ -35,6 +35,7 @@ func TestKubeletOptions(t *testing.T) {
 			if err := f.Parse(row.args); err != nil {
 				t.Fatal(err)
 			}
+
 			addr, err := o.parse()
 			got := addr.String()
 			if err != nil {

@@ -19,15 +19,18 @@ func newLogger(level string) (*zap.Logger, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--log-level %q: use debug, info, warn or error", level)
 	}
+
 	config := zap.NewProductionConfig()
 	config.Level = zap.NewAtomicLevelAt(parsed)
 	config.EncoderConfig.TimeKey = "time"
 	config.EncoderConfig.EncodeTime = zapcore.RFC3339NanoTimeEncoder
 	config.DisableStacktrace = true
+
 	log, err := config.Build()
 	if err != nil {
 		return nil, fmt.Errorf("set up logging: %w", err)
 	}
+
 	klog.SetLogger(zapr.NewLogger(log.Named("client-go").WithOptions(zap.IncreaseLevel(max(parsed, zapcore.WarnLevel)))))
 	vklog.L = vkklog.New(nil)
 	return log, nil

@@ -38,6 +38,7 @@ func logsCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runLogs(cmd.Context(), o) },
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&o.store.URL, "url", "",
 		"ingestion URL of the log store; the path defaults to that of the format: /v1/logs or /loki/api/v1/push")
@@ -56,6 +57,7 @@ func logsCommand() *cobra.Command {
 	if err := cmd.MarkFlagRequired("url"); err != nil {
 		panic(err) // the flag is defined above
 	}
+
 	return cmd
 }
 
@@ -65,30 +67,37 @@ func runLogs(ctx context.Context, o logsOptions) error {
 		return err
 	}
 	defer func() { _ = log.Sync() }() // Sync fails if stderr is a pipe
+
 	store, err := logs.NewStore(o.store)
 	if err != nil {
 		return fmt.Errorf("log store: %w", err)
 	}
+
 	config, err := o.client.restConfig()
 	if err != nil {
 		return err
 	}
+
 	client, err := logs.Client(config)
 	if err != nil {
 		return err
 	}
+
 	guard, err := newGuard(o.health.access, config, log)
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	var servers sync.WaitGroup
 	defer servers.Wait()
 	defer cancel(nil)
+
 	listener, err := o.health.listen()
 	if err != nil {
 		return err
 	}
+
 	if listener != nil {
 		servers.Go(func() {
 			// The checks always pass: a restart would not help while the store is unavailable.
@@ -97,6 +106,7 @@ func runLogs(ctx context.Context, o logsOptions) error {
 			}
 		})
 	}
+
 	err = logs.New(logs.Config{Client: client, Nodes: virtualNodeSelector, Store: store,
 		Namespace: v1alpha1.SystemNamespace, Log: log}).Run(ctx)
 	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, context.Canceled) {

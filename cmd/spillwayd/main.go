@@ -33,6 +33,7 @@ func main() { os.Exit(run()) }
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+
 	root := &cobra.Command{
 		Use:           "spillwayd",
 		Short:         "Runs in a cluster that lends or borrows capacity",
@@ -40,6 +41,7 @@ func run() int {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
+
 	root.AddCommand(controllerCommand(), nodeCommand(), logsCommand(), moverCommand(), netbenchCommand(),
 		copySelfCommand(), preDeleteCommand(), rehearseCommand(), versionCommand(), clidoc.Command())
 	if err := root.ExecuteContext(ctx); err != nil {

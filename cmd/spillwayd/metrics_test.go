@@ -38,6 +38,7 @@ func TestMetrics_Page(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	got, err := os.ReadFile(pagePath)
 	if err != nil {
 		t.Fatal(err)
@@ -114,6 +115,7 @@ func TestMetrics_Lint(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var declared []*dto.MetricFamily
 	for _, f := range metrics.Families() {
 		if !strings.HasPrefix(f.Name, "spillway_") {
@@ -127,10 +129,12 @@ func TestMetrics_Lint(t *testing.T) {
 		}
 		declared = append(declared, sampleFamily(f))
 	}
+
 	problems, err := promlint.NewWithMetricFamilies(append(declared, gathered...)).Lint()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range problems {
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
@@ -142,6 +146,7 @@ func sampleFamily(f metrics.Family) *dto.MetricFamily {
 	for _, l := range f.Labels {
 		m.Label = append(m.Label, &dto.LabelPair{Name: proto.String(l), Value: proto.String("x")})
 	}
+
 	out := &dto.MetricFamily{Name: &f.Name, Help: &f.Help, Metric: []*dto.Metric{m}}
 	switch f.Type {
 	case metrics.Counter:
@@ -154,6 +159,7 @@ func sampleFamily(f metrics.Family) *dto.MetricFamily {
 		out.Type = dto.MetricType_HISTOGRAM.Enum()
 		m.Histogram = &dto.Histogram{}
 	}
+
 	return out
 }
 
@@ -167,9 +173,11 @@ func TestMetrics_ChartQueries(t *testing.T) {
 			Targets     []struct{ Expr string }
 		}
 	}
+
 	if err := json.Unmarshal(chartFile(t, "files/dashboard.json"), &dashboard); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range dashboard.Panels {
 		if p.Type != "row" && len(p.Targets) == 0 {
 			t.Errorf("panel %q has no query", p.Title)
@@ -178,6 +186,7 @@ func TestMetrics_ChartQueries(t *testing.T) {
 			queries[fmt.Sprintf("panel %q, query %d", p.Title, i)] = target.Expr
 		}
 	}
+
 	used := checkQueries(t, queries)
 	var rules struct {
 		Groups []struct {
@@ -187,6 +196,7 @@ func TestMetrics_ChartQueries(t *testing.T) {
 			}
 		}
 	}
+
 	if err := yaml.UnmarshalStrict(chartFile(t, "files/rules.yaml"), &struct {
 		Groups any `json:"groups"`
 	}{}); err != nil {
@@ -195,6 +205,7 @@ func TestMetrics_ChartQueries(t *testing.T) {
 	if err := yaml.Unmarshal(chartFile(t, "files/rules.yaml"), &rules); err != nil {
 		t.Fatal(err)
 	}
+
 	alerts := map[string]string{}
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
@@ -203,16 +214,19 @@ func TestMetrics_ChartQueries(t *testing.T) {
 				section != strings.ToLower(r.Alert) {
 				t.Errorf("alert %s points at section %q of docs/operate/alerts.md, want the one of its name", r.Alert, section)
 			}
+
 			for _, key := range []string{"summary", "description", "runbook_url"} {
 				if r.Annotations[key] == "" {
 					t.Errorf("alert %s has no %s", r.Alert, key)
 				}
 			}
+
 			if r.Labels["severity"] == "" {
 				t.Errorf("alert %s has no severity", r.Alert)
 			}
 		}
 	}
+
 	checkQueries(t, alerts)
 	for _, f := range metrics.Families() {
 		if !used[f.Name] && !slices.Contains(notOnDashboard, f.Name) {
@@ -234,6 +248,7 @@ func checkQueries(t *testing.T, queries map[string]string) map[string]bool {
 	for _, f := range metrics.Families() {
 		families[f.Name] = f
 	}
+
 	name := regexp.MustCompile(`spillway_[a-z_]+`)
 	group := regexp.MustCompile(`(?:by|on|without|group_left|ignoring) ?\(([^)]*)\)|\{([^}]*)\}`)
 	for _, where := range slices.Sorted(maps.Keys(queries)) {
@@ -250,11 +265,13 @@ func checkQueries(t *testing.T, queries map[string]string) map[string]bool {
 				t.Errorf("%s uses the unknown metric %s: %s", where, n, expr)
 				continue
 			}
+
 			used[f.Name] = true
 			for _, l := range f.Labels {
 				known[l] = true
 			}
 		}
+
 		for _, m := range group.FindAllStringSubmatch(expr, -1) {
 			for _, l := range strings.Split(m[1]+m[2], ",") {
 				l = strings.TrimSpace(regexp.MustCompile(`[=!~].*`).ReplaceAllString(l, ""))
@@ -263,10 +280,12 @@ func checkQueries(t *testing.T, queries map[string]string) map[string]bool {
 				}
 			}
 		}
+
 		if strings.Count(expr, "(") != strings.Count(expr, ")") {
 			t.Errorf("%s has unbalanced parentheses: %s", where, expr)
 		}
 	}
+
 	return used
 }
 

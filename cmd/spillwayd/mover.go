@@ -30,6 +30,7 @@ func moverCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runMover(cmd.Context(), config) },
 	}
+
 	config.AddFlags(cmd.Flags())
 	return cmd
 }
@@ -38,6 +39,7 @@ func runMover(ctx context.Context, config mover.Config) error {
 	if err := config.Validate(); err != nil {
 		return err
 	}
+
 	switch config.Role {
 	case mover.Holder:
 		<-ctx.Done()
@@ -49,18 +51,22 @@ func runMover(ctx context.Context, config mover.Config) error {
 		}
 		return os.WriteFile(corev1.TerminationMessagePathDefault, []byte(digest), 0o644)
 	}
+
 	log, err := newLogger("info")
 	if err != nil {
 		return err
 	}
+
 	keys, err := config.ReadKeys()
 	if err != nil {
 		return err
 	}
+
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", config.ListenAddress())
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
 	}
+
 	debug.SetGCPercent(moverGCPercent)
 	return mover.Run(ctx, config, keys, listener, log)
 }
@@ -76,10 +82,12 @@ func copySelfCommand() *cobra.Command {
 				return err
 			}
 			defer func() { _ = self.Close() }()
+
 			out, err := os.OpenFile(args[0], os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o755)
 			if err != nil {
 				return err
 			}
+
 			_, err = io.Copy(out, self)
 			return errors.Join(err, out.Close())
 		},

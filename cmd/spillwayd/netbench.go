@@ -80,17 +80,21 @@ func (r netbenchRunOptions) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.options.Target = target
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
+
 	result, err := netbench.Run(ctx, r.options)
 	if err != nil {
 		return r.writeMessage([]byte(err.Error()), err)
 	}
+
 	line, err := json.Marshal(result)
 	if err != nil {
 		return fmt.Errorf("encode result: %w", err)
 	}
+
 	fmt.Println(string(line))
 	return r.writeMessage(line, nil)
 }
@@ -112,10 +116,12 @@ func parseTarget(text string) (netip.AddrPort, error) {
 	if addr, err := netip.ParseAddr(text); err == nil {
 		return netip.AddrPortFrom(addr, netbench.DefaultPort), nil
 	}
+
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("--target %q: use IP:PORT", text)
 	}
+
 	addr, addrErr := netip.ParseAddr(host)
 	number, portErr := strconv.ParseUint(port, 10, 16)
 	if addrErr != nil || portErr != nil {

@@ -63,6 +63,7 @@ func (o *networkOptions) parse() (network.Config, error) {
 	if _, err := o.gatewayPolicy(); err != nil {
 		return c, err
 	}
+
 	for _, flag := range []struct {
 		name   string
 		values []string
@@ -80,6 +81,7 @@ func (o *networkOptions) parse() (network.Config, error) {
 			*flag.to = append(*flag.to, p.Masked())
 		}
 	}
+
 	if o.dns {
 		upstream, err := parseUpstream(o.dnsUpstream)
 		if err != nil {
@@ -91,6 +93,7 @@ func (o *networkOptions) parse() (network.Config, error) {
 			return c, err
 		}
 	}
+
 	if err := address.Check(address.Merge(c.PodRanges)); err != nil {
 		return c, fmt.Errorf("--pod-ranges: %w", err)
 	}
@@ -102,6 +105,7 @@ func (o *networkOptions) gatewayPolicy() (*gateways.Policy, error) {
 	if o.standbyGateways < 0 {
 		return nil, fmt.Errorf("--standby-gateways %d: use 0 or more", o.standbyGateways)
 	}
+
 	group, err := labels.ValidatedSelectorFromSet(o.gatewaySelector)
 	if err != nil {
 		return nil, fmt.Errorf("--gateway-node-selector: %w", err)
@@ -133,5 +137,6 @@ func parseUpstream(values []string) ([]netip.AddrPort, error) {
 		}
 		out = append(out, server)
 	}
+
 	return out, nil
 }

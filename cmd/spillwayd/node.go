@@ -49,6 +49,7 @@ func nodeCommand() *cobra.Command {
 	if name := os.Getenv("NODE_NAME"); name != "" {
 		host = name
 	}
+
 	var o nodeOptions
 	cmd := &cobra.Command{
 		Use:   "node",
@@ -62,6 +63,7 @@ func nodeCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runNode(cmd.Context(), o) },
 	}
+
 	f := cmd.Flags()
 	o.client.addFlags(f)
 	f.StringVar(&o.node, "node-name", host, "name of the Node object (default: $NODE_NAME, or the hostname)")
@@ -96,12 +98,14 @@ func runNode(ctx context.Context, o nodeOptions) error {
 		return err
 	}
 	defer func() { _ = log.Sync() }() // Sync fails if stderr is a pipe
+
 	var address netip.Addr
 	if o.address != "" {
 		if address, err = netip.ParseAddr(o.address); err != nil {
 			return fmt.Errorf("--node-address %q: use an IP address such as 192.0.2.7", o.address)
 		}
 	}
+
 	dns, err := o.parseDNS()
 	if err != nil {
 		return err
@@ -109,10 +113,12 @@ func runNode(ctx context.Context, o nodeOptions) error {
 	if o.node == "" {
 		return fmt.Errorf("the node name is unknown: set --node-name")
 	}
+
 	config, err := o.client.restConfig()
 	if err != nil {
 		return err
 	}
+
 	client, err := newProtobufClient(config)
 	if err != nil {
 		return err
@@ -120,11 +126,13 @@ func runNode(ctx context.Context, o nodeOptions) error {
 	if o.debugAddress != "" {
 		go serveDebug(ctx, o.debugAddress, log)
 	}
+
 	log = log.With(zap.String("node", o.node))
 	guard, err := newGuard(o.access, config, log)
 	if err != nil {
 		return err
 	}
+
 	a, err := agent.New(agent.Config{
 		REST: config, Client: client, Node: o.node, Address: address, Port: o.port, GossipPort: o.gossipPort,
 		HTTPPort: o.httpPort, Guard: guard, StateFile: o.stateFile, Sysctls: o.sysctls, Userspace: o.userspace, DNS: dns, Log: log,
@@ -133,10 +141,12 @@ func runNode(ctx context.Context, o nodeOptions) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
+
 	wg.Go(func() { a.PublishRoutes(ctx) })
 	return a.Run(ctx)
 }

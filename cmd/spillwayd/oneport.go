@@ -30,6 +30,7 @@ func (o *controllerOptions) listenOnePort() (*oneport.Server, error) {
 	case !inCluster():
 		return nil, errors.New("--one-port needs the API server to call the webhook through its Service: run this in a cluster")
 	}
+
 	listener, err := net.Listen("tcp", ":"+strconv.Itoa(int(o.onePort)))
 	if err != nil {
 		return nil, fmt.Errorf("--one-port: %w", err)

@@ -20,6 +20,7 @@ func newPlacer(cfg peering.Config, controller *peering.Controller, nodes *provid
 	if !has.webhook {
 		noWebhookMessage = "spillwayd serves no admission webhook, so the workload's new pods would not be steered: set --webhook-address"
 	}
+
 	return placer.New(placer.Config{
 		Unsteered: noWebhookMessage, Borrows: controller.Borrows, Transfers: has.transfers,
 		Client: cfg.Client, REST: cfg.REST, Policies: cfg.Policies, Events: events, Log: cfg.Log,

@@ -33,6 +33,7 @@ func preDeleteCommand() *cobra.Command {
 			return predelete.Check(cmd.Context(), peerings, timeout)
 		},
 	}
+
 	f := cmd.Flags()
 	o.addFlags(f)
 	f.DurationVar(&timeout, "timeout", 3*time.Minute, "how long to wait for the API server, and for Peerings that are being deleted")

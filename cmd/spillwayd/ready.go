@@ -31,14 +31,17 @@ func (o *readyOptions) start(ctx context.Context, cfg peering.Config, servers *s
 	if o.address == "" {
 		return nil, nil
 	}
+
 	services, err := ready.New(cfg.REST, cfg.Client)
 	if err != nil {
 		return nil, err
 	}
+
 	listener, err := net.Listen("tcp", o.address)
 	if err != nil {
 		return nil, fmt.Errorf("--services-address: %w", err)
 	}
+
 	servers.Go(func() { services.Run(ctx) })
 	servers.Go(func() {
 		if err := health.ServePublic(ctx, listener, services, cfg.Log.Named("services")); err != nil {

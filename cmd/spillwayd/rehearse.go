@@ -25,6 +25,7 @@ func rehearseCommand() *cobra.Command {
 					return err
 				}
 			}
+
 			names, err := scratchdata.Verify(args[0])
 			if err != nil {
 				return err
@@ -32,6 +33,7 @@ func rehearseCommand() *cobra.Command {
 			return os.WriteFile(corev1.TerminationMessagePathDefault, []byte(strings.Join(names, " ")), 0o644)
 		},
 	}
+
 	verify.Flags().BoolVar(&add, "add", false, "add a file first")
 	root := &cobra.Command{Use: "rehearse", Short: "Be the workload of spillway migrate rehearse", Hidden: true}
 	root.AddCommand(verify, &cobra.Command{

@@ -40,6 +40,7 @@ func (o *tracingOptions) start(ctx context.Context, identity, clusterID string) 
 	if err != nil {
 		return nil, err
 	}
+
 	return func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), traceFlushTimeout)
 		defer cancel()

@@ -43,12 +43,14 @@ func (o *transferOptions) newController(cfg peering.Config, nodes *provider.Node
 	if !o.enabled() {
 		return func(context.Context) {}, nil
 	}
+
 	transfers, errTransfers := client.NewVolumeTransfers(cfg.REST)
 	migrations, errMigrations := client.NewMigrations(cfg.REST)
 	peerings, errPeerings := client.New(cfg.REST)
 	if err := cmp.Or(errTransfers, errMigrations, errPeerings); err != nil {
 		return nil, err
 	}
+
 	return controller.New(controller.Config{
 		Client: cfg.Client, Transfers: transfers, Migrations: migrations, Peerings: peerings,
 		Tenant: nodes.Tenant, Events: events, Log: cfg.Log,

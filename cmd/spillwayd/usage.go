@@ -48,6 +48,7 @@ func (o *usageOptions) parse() (addr netip.AddrPort, err error) {
 	if o.address == "" {
 		return addr, nil
 	}
+
 	addr, err = netip.ParseAddrPort(o.address)
 	if ip, parseErr := netip.ParseAddr(o.address); parseErr == nil {
 		addr = netip.AddrPortFrom(ip, defaultUsagePort)
@@ -56,6 +57,7 @@ func (o *usageOptions) parse() (addr netip.AddrPort, err error) {
 	if err != nil {
 		return addr, fmt.Errorf("--usage-address %q: use an address and a port such as 192.0.2.7:9444", o.address)
 	}
+
 	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
 	switch ip := addr.Addr(); {
 	case !ip.IsGlobalUnicast() || ip.Zone() != "":
@@ -65,6 +67,7 @@ func (o *usageOptions) parse() (addr netip.AddrPort, err error) {
 	case o.interval < minUsageInterval:
 		return addr, fmt.Errorf("--usage-interval %s: use %s or more", o.interval, minUsageInterval)
 	}
+
 	return addr, nil
 }
 
@@ -75,6 +78,7 @@ func (o *usageOptions) newServer(cfg peering.Config, controller *peering.Control
 	if err != nil || !addr.IsValid() {
 		return func(context.Context) {}, err
 	}
+
 	config := usage.Config{
 		REST: cfg.REST, Client: cfg.Client, Source: controller.Occupancy(), Address: addr, Pod: o.pod,
 		Interval: o.interval, InsecureKubelets: o.insecure, Log: cfg.Log,
@@ -83,6 +87,7 @@ func (o *usageOptions) newServer(cfg peering.Config, controller *peering.Control
 		config.Address = netip.AddrPortFrom(addr.Addr(), o.onePort.Port)
 		config.Mount = o.onePort.MountUsage
 	}
+
 	server, err := usage.New(config)
 	if err != nil {
 		return nil, err

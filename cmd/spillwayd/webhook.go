@@ -41,11 +41,13 @@ func (o *webhookOptions) start(ctx context.Context, cfg peering.Config, leader f
 	if err != nil {
 		return nil, nil, err
 	}
+
 	servers.Go(func() { policies.Run(ctx) })
 	address := o.address
 	if address == "" && inCluster() {
 		address = inClusterWebhookAddress
 	}
+
 	if address == "" && o.listener == nil {
 		if o.url != "" {
 			return nil, nil, fmt.Errorf("--webhook-url needs --webhook-address")
@@ -53,10 +55,12 @@ func (o *webhookOptions) start(ctx context.Context, cfg peering.Config, leader f
 		cfg.Log.Warn("OffloadPolicies steer no pods: the admission webhook is disabled; set --webhook-address")
 		return policies, nil, nil
 	}
+
 	peerings, err := peeringclient.New(cfg.REST)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	server, err := admission.New(admission.Config{
 		Client: cfg.Client, Policies: policies, Peerings: peerings, Address: address, Listener: o.listener, URL: o.url,
 		InCluster: inCluster(),
@@ -65,6 +69,7 @@ func (o *webhookOptions) start(ctx context.Context, cfg peering.Config, leader f
 	if err != nil {
 		return nil, nil, err
 	}
+
 	servers.Go(func() { server.Run(ctx) })
 	return policies, server, nil
 }

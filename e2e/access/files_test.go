@@ -95,6 +95,7 @@ func (s *scenario) parse(documents string, kinds ...string) []*unstructured.Unst
 		if errors.Is(err, io.EOF) {
 			break
 		}
+
 		s.must(err)
 		i := slices.Index(kinds, object.GetKind())
 		if i < 0 || objects[i] != nil {
@@ -102,6 +103,7 @@ func (s *scenario) parse(documents string, kinds ...string) []*unstructured.Unst
 		}
 		objects[i] = object
 	}
+
 	if slices.Contains(objects, nil) {
 		s.Fatalf("the output lacks one of %v", kinds)
 	}
@@ -128,6 +130,7 @@ func (s *scenario) inviteFromFile(file *unstructured.Unstructured) string {
 	s.awaitReason(s.provider, s.tenant, v1alpha1.ConditionTenantReady, v1alpha1.ReasonNotJoined)
 	before := s.providerPeering()
 	text := s.invite()
+
 	after := s.providerPeering()
 	if diff := cmp.Diff(withoutStatus(before), withoutStatus(after)); diff != "" {
 		s.Errorf("spillway invite has changed the Peering (-before +after):\n%s", diff)
@@ -168,6 +171,7 @@ func (s *scenario) expectApplyIsNoOp(c *cluster, objects ...*unstructured.Unstru
 			s.must(err)
 			return current
 		}
+
 		for unchanged := false; !unchanged; {
 			before := get()
 			s.apply(c, object)
@@ -193,6 +197,7 @@ func (s *scenario) expectSoleOwner(object *unstructured.Unstructured) {
 			owners[path] = append(owners[path], entry.Manager)
 		}
 	}
+
 	owned := 0
 	for path, managers := range owners {
 		if slices.Contains(managers, gitOpsManager) {
@@ -202,6 +207,7 @@ func (s *scenario) expectSoleOwner(object *unstructured.Unstructured) {
 			}
 		}
 	}
+
 	if owned == 0 {
 		s.Errorf("%s owns no field of %s %s", gitOpsManager, object.GetKind(), object.GetName())
 	}
@@ -225,11 +231,13 @@ func (s *scenario) state(ctx context.Context) (inventory, error) {
 		remote.Status.Tenant == nil || remote.Status.Invitation == nil {
 		return nil, fmt.Errorf("the handover is incomplete:\n%s\n%s", toYAML(local.Status), toYAML(remote.Status))
 	}
+
 	name := remote.Status.Tenant.RenewalSecretName
 	credential, err := s.provider.Kube.CoreV1().Secrets(s.identityNamespace()).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
 		return nil, err
 	}
+
 	stored := s.credentialSecret().Data
 	maps.DeleteFunc(stored, func(_ string, value []byte) bool { return len(value) == 0 })
 	state := inventory{
@@ -239,11 +247,13 @@ func (s *scenario) state(ctx context.Context) (inventory, error) {
 		"same credential": fmt.Sprint(local.Status.Credential.Name == name, string(stored[tokenKey]) == string(credential.Data[tokenKey])),
 		"stored keys":     fmt.Sprint(slices.Sorted(maps.Keys(stored))),
 	}
+
 	for side, p := range map[string]*v1alpha1.Peering{"consumer": local, "provider": remote} {
 		for _, c := range p.Status.Conditions {
 			state[side+" "+c.Type] = string(c.Status) + " " + c.Reason
 		}
 	}
+
 	core := corev1.SchemeGroupVersion
 	for _, resource := range []schema.GroupVersionResource{
 		core.WithResource("secrets"), core.WithResource("serviceaccounts"), core.WithResource("configmaps"),
@@ -255,6 +265,7 @@ func (s *scenario) state(ctx context.Context) (inventory, error) {
 		}
 		state[resource.Resource] = fmt.Sprint(len(list.Items))
 	}
+
 	return state, nil
 }
 
@@ -274,6 +285,7 @@ func (s *scenario) awaitSettled() (state inventory) {
 		}
 		return err
 	})
+
 	s.Logf("settled:\n%s", toYAML(state))
 	return state
 }

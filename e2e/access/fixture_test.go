@@ -75,6 +75,7 @@ func newFixture(ctx context.Context) (*fixture, error) {
 	if f.binDir, err = lab.BuildSpillway(ctx, os.Stderr); err != nil {
 		return nil, err
 	}
+
 	nodes := []lab.NodeGroup{{Count: 1}}
 	f.lab, err = lab.Up(ctx, lab.Options{Progress: os.Stderr, Clusters: []lab.ClusterOptions{
 		{Name: cloud, Simulated: nodes}, {Name: "home", Simulated: nodes}, {Name: "other", Simulated: nodes},
@@ -82,6 +83,7 @@ func newFixture(ctx context.Context) (*fixture, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	watchCtx, cancel := context.WithCancel(ctx)
 	f.stopWatches = cancel
 	var started errgroup.Group
@@ -93,6 +95,7 @@ func newFixture(ctx context.Context) (*fixture, error) {
 			return f.leaks.watch(watchCtx, c)
 		})
 	}
+
 	if err := started.Wait(); err != nil {
 		return nil, errors.Join(err, f.down(ctx))
 	}
@@ -112,6 +115,7 @@ func (f *fixture) down(ctx context.Context) error {
 			}
 		}
 	}
+
 	return err
 }
 
@@ -126,27 +130,33 @@ func (f *fixture) start(ctx context.Context, c *cluster, base *lab.Cluster) (err
 	if c.remote, err = newProxy(f.lab.Cluster(cloud), f.leaks); err != nil {
 		return err
 	}
+
 	kubeconfig, err := c.InstallSpillway(ctx)
 	if err != nil {
 		return err
 	}
+
 	config, err := clientcmd.LoadFromFile(kubeconfig)
 	if err != nil {
 		return err
 	}
+
 	config.Clusters[c.Name()].Server = c.local.url()
 	if err := clientcmd.WriteToFile(*config, kubeconfig); err != nil {
 		return err
 	}
+
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
+
 	address := listener.Addr().String()
 	c.metricsURL = "http://" + address + "/metrics"
 	if err := listener.Close(); err != nil {
 		return err
 	}
+
 	c.spillwayd, err = f.lab.Start(ctx, lab.Process{
 		Name: c.Name() + "-" + lab.Spillwayd, Path: filepath.Join(f.binDir, lab.Spillwayd),
 		Args: []string{"controller", "--kubeconfig", kubeconfig, "--log-level", "debug", "--webhook-address", "127.0.0.1:0",
@@ -163,6 +173,7 @@ func (c *cluster) connect(ctx context.Context, base *lab.Cluster, dir string) (e
 	if c.ClusterClients, err = framework.NewClusterClients(ctx, base, "access"); err != nil {
 		return err
 	}
+
 	admin := base.Config()
 	name := base.Name()
 	if c.dynamic, err = dynamic.NewForConfig(admin); err != nil {
@@ -171,6 +182,7 @@ func (c *cluster) connect(ctx context.Context, base *lab.Cluster, dir string) (e
 	if c.id, err = peeringclient.OwnID(ctx, c.Kube); err != nil {
 		return err
 	}
+
 	c.kubeconfig = filepath.Join(dir, name+"-only.kubeconfig")
 	return clientcmd.WriteToFile(clientcmdapi.Config{
 		Clusters:       map[string]*clientcmdapi.Cluster{name: {Server: admin.Host, CertificateAuthorityData: admin.CAData}},

@@ -112,6 +112,7 @@ func (s *scenario) accessObjects() inventory {
 	for _, p := range []*v1alpha1.Peering{s.consumerPeering(), s.providerPeering()} {
 		result.add("Peering", p, withoutStatus(p))
 	}
+
 	for c, namespace := range map[*cluster]string{s.consumer: v1alpha1.SystemNamespace, s.provider: s.identityNamespace()} {
 		secrets, err := c.Kube.CoreV1().Secrets(namespace).List(s.ctx, metav1.ListOptions{})
 		s.must(err)
@@ -138,6 +139,7 @@ func (s *scenario) testRefusals(otherTenantID string) {
 	} else {
 		changed[i] = 'A'
 	}
+
 	for _, row := range []struct{ name, text, reason string }{
 		{"expired", s.reencode(text, expire), "expired"},
 		{"truncated", text[:len(text)-10], "truncated"},
@@ -145,11 +147,13 @@ func (s *scenario) testRefusals(otherTenantID string) {
 	} {
 		s.run(row.name, func(s *scenario) { s.expectRefused(row.text, row.reason) })
 	}
+
 	s.run("replaced", func(s *scenario) {
 		replacement := s.invite()
 		s.expectRefused(text, "replaced")
 		text = replacement
 	})
+
 	s.run("withdrawn", func(s *scenario) {
 		s.succeed(s.provider, "", "invite", s.tenant, "--withdraw")
 		s.expectRefused(text, "withdrawn")
@@ -158,6 +162,7 @@ func (s *scenario) testRefusals(otherTenantID string) {
 		s.must(s.patchData(s.decode(s.invite()).Token, v1alpha1.InvitationConfigMap, requestKey, s.newRequest(otherTenantID)))
 		s.expectProviderRefuses("")
 	})
+
 	s.run("meant for another cluster", func(s *scenario) {
 		const pin = "a-third-cluster"
 		s.tenant = "pinned"
@@ -202,6 +207,7 @@ func (s *scenario) testDeleteUnjoined() {
 				}
 			}
 		}
+
 		return errors.Join(errs...)
 	})
 	s.awaitUnauthorized("the invitation", token)
@@ -220,14 +226,17 @@ func testRace(s, other *scenario) {
 	other.tenant = "contested"
 	s.Cleanup(func() { removePeerings(s, other) })
 	text := s.invite()
+
 	// The requests wait in the proxy until both are there, so that each consumer has found the invitation unused.
 	release := s.consumer.remote.holdWrites(2)
 	defer release()
+
 	var joins sync.WaitGroup
 	var results [2]cliResult
 	for i, consumer := range []*scenario{s, other} {
 		joins.Go(func() { results[i] = consumer.tryJoin(text) })
 	}
+
 	joins.Wait()
 	winner := s
 	loser := other
@@ -240,6 +249,7 @@ func testRace(s, other *scenario) {
 	if (results[0].err == nil) == (results[1].err == nil) {
 		s.Fatalf("want exactly one success:\n%s\n%s", results[0], results[1])
 	}
+
 	loser.expectFailure(refusal, "already used")
 	loser.eventually("nothing is left in the consumer that has lost", loser.checkConsumerClean)
 	if id := s.providerPeering().Spec.ClusterID; id != winner.consumer.id {

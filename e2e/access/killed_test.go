@@ -86,6 +86,7 @@ func (s *scenario) withKills(plan killPlan, do func()) (kills int) {
 			}
 		}()
 	}
+
 	do()
 	return kills
 }
@@ -109,12 +110,15 @@ func (k *killer) afterWrite(w write) {
 	if !ok {
 		return
 	}
+
 	_, repeated := k.plan.seen.LoadOrStore(w.method+w.path+result, true)
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if repeated || k.stopped {
 		return
 	}
+
 	k.writes++
 	if k.plan.only == 0 || k.plan.only == k.writes {
 		k.killedAfter = append(k.killedAfter, w.method+" "+w.path)
@@ -137,6 +141,7 @@ func (k *killer) resultOf(w write) (string, bool) {
 		}
 		return toYAML([]any{name, p.Status.Invitation, p.Status.Credential}), err == nil
 	}
+
 	text := w.path + string(w.response)
 	return string(w.response), slices.ContainsFunc([]string{
 		"/peerings/" + cloud, "/peerings/" + k.tenant, v1alpha1.TenantNamespacePrefix + k.tenant, v1alpha1.CredentialSecretPrefix + cloud,

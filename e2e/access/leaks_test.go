@@ -54,8 +54,10 @@ func (d *leakDetector) addSecret(description, secret string) {
 	if len(secret) < suffixLength { // absent, or a placeholder
 		return
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	raw := []byte(secret)
 	for _, encoded := range []string{secret, base64.RawStdEncoding.EncodeToString(raw), hex.EncodeToString(raw)} {
 		suffix := encoded[len(encoded)-suffixLength:]
@@ -82,11 +84,13 @@ func (d *leakDetector) watch(ctx context.Context, c *cluster) error {
 		}); err != nil {
 			return err
 		}
+
 		d.watches.Go(func() { informer.RunWithContext(ctx) })
 		if !cache.WaitForCacheSync(ctx.Done(), informer.HasSynced) {
 			return ctx.Err()
 		}
 	}
+
 	return nil
 }
 
@@ -107,12 +111,14 @@ func (d *leakDetector) record(c *cluster, object *unstructured.Unstructured) {
 func (d *leakDetector) check(clusters []*cluster) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	var errs []error
 	for _, c := range clusters {
 		text, err := os.ReadFile(c.spillwayd.Log())
 		d.texts["the log of spillwayd in "+c.Name()] = text
 		errs = append(errs, err)
 	}
+
 	for origin, text := range d.texts {
 		for suffix, description := range d.secrets {
 			if bytes.Contains(text, []byte(suffix)) {

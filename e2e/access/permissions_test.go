@@ -82,6 +82,7 @@ func (s *scenario) grantedSecret(publicKey []byte) string {
 	if !bytes.Equal(response.PublicKey, publicKey) {
 		return ""
 	}
+
 	return response.Name
 }
 
@@ -184,6 +185,7 @@ func (s *scenario) testHourTokenPermissions() {
 		}
 		s.expectDenied(results)
 	}
+
 	s.invite() // so that all three ConfigMaps exist
 	expectNoWrites()
 	s.installExchangeRBAC()

@@ -44,16 +44,19 @@ func newProxy(target *lab.Cluster, leaks *leakDetector) (*proxy, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// Proxies must not share a connection: after a 401, the API server closes it and fails its other requests.
 	transport := &http.Transport{TLSClientConfig: tlsConfig, ForceAttemptHTTP2: true}
 	address, err := url.Parse(config.Host)
 	if err != nil {
 		return nil, err
 	}
+
 	p := &proxy{}
 	if err := p.useCertificateOf(target); err != nil {
 		return nil, err
 	}
+
 	quiet := log.New(io.Discard, "", 0) // killed clients cause errors
 	p.server = httptest.NewUnstartedServer(&httputil.ReverseProxy{
 		Transport: transport, ErrorLog: quiet, ModifyResponse: p.observe,
@@ -66,6 +69,7 @@ func newProxy(target *lab.Cluster, leaks *leakDetector) (*proxy, error) {
 			}
 		},
 	})
+
 	p.server.EnableHTTP2 = true
 	p.server.Config.ErrorLog = quiet
 	p.server.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
@@ -103,6 +107,7 @@ func (p *proxy) holdWrites(count int64) (release func()) {
 		case <-r.Context().Done():
 		}
 	}
+
 	p.beforeWrite.Store(&hold)
 	return func() { p.beforeWrite.Store(nil) }
 }
@@ -111,17 +116,21 @@ func (p *proxy) observe(response *http.Response) error {
 	if response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden {
 		p.denied.Add(1)
 	}
+
 	request := response.Request
 	afterWrite := p.afterWrite.Load()
 	if afterWrite == nil || request.Method == http.MethodGet || response.StatusCode/100 != 2 || request.URL.Query().Has("dryRun") {
 		return nil
 	}
+
 	original := response.Body
 	defer original.Close()
+
 	body, err := io.ReadAll(original)
 	if err != nil {
 		return err
 	}
+
 	response.Body = io.NopCloser(bytes.NewReader(body))
 	(*afterWrite)(write{method: request.Method, path: request.URL.Path, response: body})
 	return nil

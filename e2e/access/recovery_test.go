@@ -170,6 +170,7 @@ func TestRecovery(t *testing.T) {
 	s, other := newScenarios(t)
 	other.tenant = s.tenant
 	t.Cleanup(func() { removePeerings(s, other) })
+
 	s.step("the wrong cluster has joined", func(s *scenario) {
 		text := s.invite()
 		other.withT(s.T).join(text)
@@ -181,6 +182,7 @@ func TestRecovery(t *testing.T) {
 		s.awaitWarning(v1alpha1.ReasonConsumerUnpeered)
 		s.succeed(s.provider, "", "unpeer", s.tenant)
 	})
+
 	s.step("the provider forbids token Secrets", func(s *scenario) {
 		text := s.invite()
 		s.allowTokenSecrets(false)
@@ -190,6 +192,7 @@ func TestRecovery(t *testing.T) {
 		s.awaitPeering(s.provider, s.tenant, "it is Ready", isReady)
 		s.join(s.invite())
 	})
+
 	s.step("a denied rotation stops nothing else", func(s *scenario) {
 		before := s.awaitAccess()
 		s.allowTokenSecrets(false)
@@ -202,6 +205,7 @@ func TestRecovery(t *testing.T) {
 		s.expectMetric(s.consumer, `spillway_credential_age_seconds{peer="cloud",role="consumer"}`)
 		s.expectMetric(s.provider, `spillway_credential_age_seconds{peer="home",role="provider"}`)
 	})
+
 	s.step("the credential is restored from a backup", func(s *scenario) {
 		s.awaitAccess()
 		peering := s.consumerPeering()
@@ -209,6 +213,7 @@ func TestRecovery(t *testing.T) {
 		s.must(s.consumer.Peerings.Delete(s.ctx, cloud, metav1.DeleteOptions{}))
 		s.eventually("the Peering and its Secrets are gone", s.checkConsumerClean)
 		secret.ResourceVersion = ""
+
 		_, err := s.consumer.Kube.CoreV1().Secrets(secret.Namespace).Create(s.ctx, secret, metav1.CreateOptions{})
 		s.must(err)
 		framework.Consistently(s, quietPeriod, "the restored Secret stays", func(context.Context) error {
@@ -223,6 +228,7 @@ func TestRecovery(t *testing.T) {
 			s.Errorf("the provider warns: %v", warnings)
 		}
 	})
+
 	s.step("the provider's address has changed", func(s *scenario) {
 		s.patchPeering(s.consumer, cloud, `{"spec":{"api":{"server":"https://127.0.0.1:1"}}}`)
 		text := s.invite()

@@ -76,12 +76,15 @@ func (s *scenario) testRevoke(credential string) {
 	for _, token := range tokens {
 		s.must(s.checkAuthenticated(s.ctx, token))
 	}
+
 	if r := s.revoke(); !strings.Contains(r.stdout+r.stderr, "keep running") {
 		s.Error("the command does not say that the tenant's pods keep running")
 	}
+
 	for description, token := range tokens {
 		s.awaitUnauthorized(description, token)
 	}
+
 	s.awaitReason(s.provider, s.tenant, v1alpha1.ConditionTenantReady, v1alpha1.ReasonRevoked)
 	s.awaitReason(s.consumer, cloud, v1alpha1.ConditionAuthenticated, v1alpha1.ReasonRevoked, v1alpha1.ReasonCredentialRejected)
 	s.expectFailure(s.spillway(s.provider, "", s.inviteArgs()...), "revoked")

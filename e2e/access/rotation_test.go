@@ -32,6 +32,7 @@ func TestCredentialRotation(t *testing.T) {
 	t.Parallel()
 	s, _ := newScenarios(t)
 	t.Cleanup(func() { removePeerings(s) })
+
 	s.join(s.invite())
 	namespace := s.startWorkloads()
 	s.awaitAccess()
@@ -104,6 +105,7 @@ func (s *scenario) expectNoRotationAt(days int) {
 	s.awaitPeering(s.consumer, cloud, "it knows the credential's age", func(p *v1alpha1.Peering) bool {
 		return p.Status.Credential.IssueTime.Time.Equal(issued)
 	})
+
 	framework.Consistently(s, quietPeriod, "the credential is kept", func(context.Context) error {
 		if got := s.providerPeering().Status.Tenant.RenewalSecretName; got != name {
 			return fmt.Errorf("it has changed from %s to %s", name, got)
@@ -117,11 +119,13 @@ func (s *scenario) testRotationUnderLoad(namespace string) {
 	denied := s.consumer.remote.denied.Load()
 	token := s.hourToken()
 	stopLoad := s.startLoad(namespace)
+
 	setRotateAfterDays := func(days string) {
 		s.patchPeering(s.consumer, cloud, `{"spec":{"api":{"rotateAfterDays":`+days+`}}}`)
 		s.awaitPeering(s.consumer, cloud, "the change is observed",
 			func(p *v1alpha1.Peering) bool { return p.Status.ObservedGeneration == p.Generation })
 	}
+
 	old := []string{s.credential()}
 	old = append(old, s.rotateAwayFromCopy())
 	for _, trigger := range []func(){
@@ -139,10 +143,12 @@ func (s *scenario) testRotationUnderLoad(namespace string) {
 		old = append(old, s.credential())
 		s.awaitRotation(trigger)
 	}
+
 	name := s.awaitAccess()
 	for _, credential := range old {
 		s.awaitUnauthorized("an old credential", credential)
 	}
+
 	stopLoad()
 	s.must(s.checkAuthenticated(s.ctx, token))
 	if got := s.awaitAccess(); got != name {
@@ -163,6 +169,7 @@ func (s *scenario) rotateAwayFromCopy() (successor string) {
 	copied := s.credential()
 	key, err := s.requestSuccessor(copied)
 	s.must(err)
+
 	s.eventually("the current credential gets a successor", func(ctx context.Context) error {
 		name := s.grantedSecret(key)
 		if name == "" {
@@ -174,12 +181,14 @@ func (s *scenario) rotateAwayFromCopy() (successor string) {
 		}
 		return err
 	})
+
 	s.must(s.checkAuthenticated(s.ctx, successor))
 	s.awaitRotation(func() { s.rotate(s.consumer, cloud) })
 	for _, credential := range []string{copied, successor} {
 		if key, err = s.requestSuccessor(credential); apierrors.IsUnauthorized(err) {
 			continue
 		}
+
 		s.must(err)
 		framework.Consistently(s, quietPeriod, "a replaced credential gets no successor", func(context.Context) error {
 			if name := s.grantedSecret(key); name != "" {
@@ -188,6 +197,7 @@ func (s *scenario) rotateAwayFromCopy() (successor string) {
 			return nil
 		})
 	}
+
 	return successor
 }
 
@@ -209,6 +219,7 @@ func (s *scenario) startLoad(namespace string) (stop func()) {
 			}
 		})
 	}
+
 	stop = sync.OnceFunc(func() {
 		stopped.Store(true)
 		workers.Wait()
@@ -217,6 +228,7 @@ func (s *scenario) startLoad(namespace string) (stop func()) {
 			s.Error("there was no load")
 		}
 	})
+
 	s.Cleanup(stop)
 	return stop
 }
@@ -230,6 +242,7 @@ func (s *scenario) failedRequests() (failed []string) {
 	response, err := http.DefaultClient.Do(request)
 	s.must(err)
 	defer response.Body.Close()
+
 	body, err := io.ReadAll(response.Body)
 	s.must(err)
 	normal := regexp.MustCompile(`code="(2..|404|409)"`)
@@ -243,6 +256,7 @@ func (s *scenario) failedRequests() (failed []string) {
 			failed = append(failed, line)
 		}
 	}
+
 	if series == 0 {
 		s.Fatal("spillwayd reports no requests to the provider")
 	}
@@ -263,6 +277,7 @@ func (s *scenario) testRestore(backup []*corev1.Secret) {
 		secret.ResourceVersion = ""
 		s.must(errorOf(s.consumer.Kube.CoreV1().Secrets(secret.Namespace).Update(s.ctx, secret, metav1.UpdateOptions{})))
 	}
+
 	s.must(s.consumer.spillwayd.Restart())
 	s.awaitReason(s.consumer, cloud, v1alpha1.ConditionAuthenticated, v1alpha1.ReasonCredentialRejected)
 	message := meta.FindStatusCondition(s.consumerPeering().Status.Conditions, v1alpha1.ConditionAuthenticated).Message
@@ -270,6 +285,7 @@ func (s *scenario) testRestore(backup []*corev1.Secret) {
 	if !strings.Contains(message, "restore") || !strings.Contains(message, "new invitation") {
 		s.Error("the message does not mention a restore and a new invitation")
 	}
+
 	s.join(s.invite())
 	s.awaitSettled() // the backup has no record of the later rotation requests, so one more rotation follows
 }

@@ -57,6 +57,7 @@ func newScenarios(t *testing.T) (home, other *scenario) {
 			}
 		}
 	})
+
 	ctx := context.WithoutCancel(t.Context())
 	return &scenario{t, f, ctx, f.home, f.home.Name(), timeout}, &scenario{t, f, ctx, f.other, f.other.Name(), timeout}
 }
@@ -107,6 +108,7 @@ func (s *scenario) spillway(c *cluster, stdin string, args ...string) cliResult 
 	cmd.Stdin = strings.NewReader(stdin)
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
+
 	err := cmd.Run()
 	command := "spillway " + args[0]
 	s.leaks.addText("the arguments of "+command, []byte(strings.Join(args, " ")))
@@ -337,10 +339,12 @@ func removePeerings(scenarios ...*scenario) {
 		s.must(ignoreNotFound(s.consumer.Peerings.Delete(s.ctx, cloud, metav1.DeleteOptions{})))
 		s.must(ignoreNotFound(s.consumer.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace).Delete(s.ctx, "peering-"+cloud, metav1.DeleteOptions{})))
 	}
+
 	for _, s := range scenarios {
 		s.eventually("the consumer's Peering and Secrets are gone", s.checkConsumerClean)
 		s.must(ignoreNotFound(s.provider.Peerings.Delete(s.ctx, s.tenant, metav1.DeleteOptions{})))
 	}
+
 	for _, s := range scenarios {
 		s.eventually("the provider's Peering and the identity namespace are gone", func(ctx context.Context) error {
 			return errors.Join(checkGone(s.provider.Peerings.Get(ctx, s.tenant, metav1.GetOptions{})),

@@ -35,6 +35,7 @@ func (s *scenario) createNamespace() string {
 		s.must(core.Pods(name).DeleteCollection(s.ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
 		s.must(core.PersistentVolumeClaims(name).DeleteCollection(s.ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
 	})
+
 	s.eventually("namespace "+name+" is usable", func(ctx context.Context) error {
 		_, err := core.ServiceAccounts(name).Get(ctx, "default", metav1.GetOptions{})
 		return err
@@ -60,6 +61,7 @@ func (s *scenario) startPod(ctx context.Context, pod *corev1.Pod) error {
 	if _, err := pods.Create(ctx, pod, metav1.CreateOptions{}); err != nil {
 		return err
 	}
+
 	return framework.PollUntil(ctx, timeout, func(ctx context.Context) error {
 		current, err := pods.Get(ctx, pod.Name, metav1.GetOptions{})
 		if err != nil {
@@ -68,6 +70,7 @@ func (s *scenario) startPod(ctx context.Context, pod *corev1.Pod) error {
 		if current.Status.Phase != corev1.PodRunning {
 			return fmt.Errorf("pod %s does not run: %s", pod.Name, toYAML(current.Status))
 		}
+
 		twins, err := s.listTwins(ctx, "")
 		for _, twin := range twins {
 			if twin.Annotations[v1alpha1.AnnotationOriginUID] == string(current.UID) && twin.Status.Phase == corev1.PodRunning {
@@ -103,6 +106,7 @@ func (s *scenario) startWorkloads() (namespace string) {
 	namespace = s.createNamespace()
 	size := corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}
 	modes := []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}
+
 	// The provider has no StorageClass. The twin PVC binds to a PersistentVolume without one, which nothing mounts.
 	_, err := s.provider.Kube.CoreV1().PersistentVolumes().Create(s.ctx, &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: namespace},
@@ -111,6 +115,7 @@ func (s *scenario) startWorkloads() (namespace string) {
 		}},
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	_, err = s.consumer.Kube.CoreV1().PersistentVolumeClaims(namespace).Create(s.ctx, &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Name: "data"},
 		Spec: corev1.PersistentVolumeClaimSpec{
@@ -118,11 +123,13 @@ func (s *scenario) startWorkloads() (namespace string) {
 		},
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	plain := remotePod(namespace)
 	withVolume := remotePod(namespace)
 	withVolume.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
 	}}}
+
 	for _, pod := range []*corev1.Pod{plain, withVolume} {
 		pod.Labels = map[string]string{labelKept: "true"}
 		s.must(s.startPod(s.ctx, pod))
@@ -144,6 +151,7 @@ func (s *scenario) storage(namespace string) inventory {
 	pvc, err := s.consumer.Kube.CoreV1().PersistentVolumeClaims(namespace).Get(s.ctx, "data", metav1.GetOptions{})
 	s.must(err)
 	result.add("PVC", pvc, pvc.Spec.VolumeName)
+
 	core := s.provider.Kube.CoreV1()
 	namespaces, err := core.Namespaces().List(s.ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant + "=" + s.consumer.id})
 	s.must(err)
@@ -158,6 +166,7 @@ func (s *scenario) storage(namespace string) inventory {
 			result.add("identity namespace", &ns)
 		}
 	}
+
 	if len(result) != 4 {
 		s.Fatalf("want two PVCs and two namespaces: %v", result)
 	}
@@ -170,14 +179,17 @@ func (s *scenario) workloads(namespace string) inventory {
 	result := s.storage(namespace)
 	pods, err := s.consumer.Kube.CoreV1().Pods(namespace).List(s.ctx, metav1.ListOptions{LabelSelector: labelKept})
 	s.must(err)
+
 	for _, pod := range pods.Items {
 		result.add("pod", &pod, pod.Status.Phase)
 	}
+
 	twins, err := s.listTwins(s.ctx, labelKept)
 	s.must(err)
 	for _, twin := range twins {
 		result.add("twin", &twin, twin.Status.Phase, twin.ResourceVersion)
 	}
+
 	if len(pods.Items) != 2 || len(twins) != 2 {
 		s.Fatalf("want two pods and two twins: %v", result)
 	}

@@ -20,10 +20,12 @@ func TestDocs_ReferencesExist(t *testing.T) {
 		}
 		pages = append(pages, found...)
 	}
+
 	makefile, err := os.ReadFile(filepath.Join(root, "Makefile"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tests := testNames(t)
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
@@ -42,11 +44,13 @@ func TestDocs_LinksFromTheProductExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, s := range readSources(t) {
 		if !s.isTest() {
 			files = append(files, filepath.Join(root, s.path))
 		}
 	}
+
 	reference := regexp.MustCompile(`(?:[\s("]|spillway/blob/main/)(docs/[a-z/-]+\.md(?:#[a-z0-9-]+)?)`)
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -67,10 +71,12 @@ func TestDocs_NameTheChartsVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pages, err := filepath.Glob(filepath.Join(root, "docs/*/*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {
@@ -109,6 +115,7 @@ func pageViolations(page, text, makefile string, tests []string) []string {
 				fmt.Sprintf("%s links to %s, which does not exist: write the page or remove the link", name, link[1]))
 		}
 	}
+
 	for _, link := range regexp.MustCompile(`\]\(([^)#:\s]*)#([^)]+)\)`).FindAllStringSubmatch(prose(text), -1) {
 		target := text
 		if link[1] != "" {
@@ -118,16 +125,19 @@ func pageViolations(page, text, makefile string, tests []string) []string {
 			}
 			target = string(other)
 		}
+
 		if !slices.Contains(headings(target), link[2]) {
 			violations = append(violations,
 				fmt.Sprintf("%s links to %s#%s, which matches no heading: correct the fragment", name, link[1], link[2]))
 		}
 	}
+
 	for _, target := range regexp.MustCompile("(?m)(?:^|`)make ([a-z][a-z0-9-]*)").FindAllStringSubmatch(text, -1) {
 		if !regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(target[1]) + `:`).MatchString(makefile) {
 			violations = append(violations, fmt.Sprintf("%s mentions make %s, which is not a target of the Makefile", name, target[1]))
 		}
 	}
+
 	for _, run := range regexp.MustCompile(`RUN=(Test\w+)`).FindAllStringSubmatch(text, -1) {
 		if !strings.Contains("\n"+strings.Join(tests, "\n"), "\n"+run[1]) {
 			violations = append(violations,
@@ -144,6 +154,7 @@ func TestDocs_AreLinked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var pages []string
 	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
 		found, err := filepath.Glob(filepath.Join(root, pattern))
@@ -152,6 +163,7 @@ func TestDocs_AreLinked(t *testing.T) {
 		}
 		pages = append(pages, found...)
 	}
+
 	for _, page := range pages {
 		name := filepath.ToSlash(strings.TrimPrefix(page, root+string(filepath.Separator)))
 		if !slices.ContainsFunc(links(string(readme)), func(link []string) bool { return link[1] == name }) {
@@ -195,5 +207,6 @@ func testNames(t *testing.T) []string {
 			}
 		}
 	}
+
 	return names
 }

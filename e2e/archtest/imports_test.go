@@ -30,6 +30,7 @@ func forbiddenImport(componentPath, imported string) string {
 	case isUnder(imported, "k8s.io/klog") && !isUnder(componentPath, "cmd") && !isUnder(componentPath, "e2e"):
 		return "zap is the only logger; only cmd redirects klog to it"
 	}
+
 	return ""
 }
 
@@ -97,12 +98,14 @@ func importViolations(packages []pkg) []string {
 			violations = append(violations, fmt.Sprintf(
 				"%s depends on sigs.k8s.io/controller-runtime: Spillway has one informer stack, client-go's; `go list -deps` shows the import chain", from))
 		}
+
 		for _, imported := range p.Imports {
 			if reason := forbiddenImport(componentOf(from).path, imported); reason != "" {
 				violations = append(violations, fmt.Sprintf("%s must not import %s: %s", from, imported, reason))
 			}
 		}
 	}
+
 	return violations
 }
 
@@ -113,6 +116,7 @@ func internalImportViolations(from string, p pkg) []string {
 		return []string{fmt.Sprintf("%s is in no component: put the package below one of the directories of the import table, "+
 			"or, if it is a new component, give it a row in components() and in docs/develop/architecture.md", from)}
 	}
+
 	var violations []string
 	for _, imported := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
 		to, ok := strings.CutPrefix(imported, module+"/")
@@ -125,6 +129,7 @@ func internalImportViolations(from string, p pkg) []string {
 			}
 		}
 	}
+
 	for _, imported := range p.Imports {
 		to, ok := strings.CutPrefix(imported, module+"/")
 		if !ok || (isUnder(to, "cmd") && !sameProgram(from, to)) || isUnder(to, "e2e") || isUnder(from, "e2e") {
@@ -134,6 +139,7 @@ func internalImportViolations(from string, p pkg) []string {
 			violations = append(violations, fmt.Sprintf("%s must not import %s: %s", from, to, own.reason))
 		}
 	}
+
 	return violations
 }
 
@@ -176,15 +182,18 @@ func listPackages(t *testing.T) []pkg {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-tags=privileged",
 		"-json=ImportPath,Name,Imports,TestImports,XTestImports,Deps", "./...")
+
 	// all packages, also on macOS
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), "GOOS=linux")
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
+
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("list the packages of %s: %v\n%s", module, err, stderr.String())
 	}
+
 	var packages []pkg
 	for decoder := json.NewDecoder(strings.NewReader(string(out))); ; {
 		var p pkg
@@ -215,6 +224,7 @@ func TestPublicPackages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	count := 0
 	for _, p := range listPackages(t) {
 		dir := strings.TrimPrefix(p.ImportPath, module+"/")
@@ -226,6 +236,7 @@ func TestPublicPackages(t *testing.T) {
 			t.Errorf("%s is not in the table of public packages: new packages go under internal", dir)
 		}
 	}
+
 	if count != released {
 		t.Errorf("there are %d public packages, and %d are released: new packages go under internal", count, released)
 	}

@@ -43,6 +43,7 @@ func needsViolations(sources []source) []string {
 			starts[dir] = true
 		}
 	}
+
 	var violations []string
 	for _, dir := range slices.Sorted(maps.Keys(starts)) {
 		if !declares[dir] {

@@ -70,6 +70,7 @@ func TestSource_FollowsTheRules(t *testing.T) {
 		dir := path.Dir(s.path)
 		described[dir] = described[dir] || s.ast.Doc != nil
 	}
+
 	for dir, ok := range described {
 		if !ok {
 			t.Errorf("%s has no package comment: describe what the package is responsible for", dir)
@@ -176,6 +177,7 @@ func fewParameters(s source) []string {
 	if s.isTest() || s.generated() {
 		return nil
 	}
+
 	var violations []string
 	for _, function := range functions(s) {
 		if n := function.Type.Params.NumFields(); n > maxParameters {
@@ -228,6 +230,7 @@ func plainErrors(s source) []string {
 		if !ok || len(call.Args) == 0 {
 			return true
 		}
+
 		text, ok := call.Args[0].(*ast.BasicLit)
 		if name := callee(call); ok && (name == "fmt.Errorf" || name == "errors.New") && strings.HasPrefix(text.Value, `"failed to`) {
 			violations = append(violations,
@@ -242,6 +245,7 @@ func boundedServers(s source) []string {
 	if s.isTest() || isUnder(s.path, "e2e") || isUnder(s.path, "internal/runtime/httpserver") {
 		return nil
 	}
+
 	const why = "a server without limits serves until it has no memory left: use internal/runtime/httpserver"
 	violations := calls(s, why, "http.Serve", "http.ServeTLS", "http.ListenAndServe", "http.ListenAndServeTLS")
 	ast.Inspect(s.ast, func(node ast.Node) bool {
@@ -260,6 +264,7 @@ func sharedState(s source) []string {
 	if s.isTest() || isUnder(s.path, "e2e") || path.Dir(s.path) == "internal/state" {
 		return nil
 	}
+
 	const why = "copies of a planner's input drift apart: use internal/state"
 	violations := calls(s, why, "policy.NewSet")
 	ast.Inspect(s.ast, func(node ast.Node) bool {
@@ -280,6 +285,7 @@ func wellKnownKeys(s source) []string {
 	if s.isTest() || isUnder(s.path, "e2e") || isUnder(s.path, "peering/v1alpha1") || isUnder(s.path, "tunnel/report") {
 		return nil
 	}
+
 	key := regexp.MustCompile(`^"([a-z]+\.)?spillway\.dev/[\w-]*"$`)
 	var violations []string
 	ast.Inspect(s.ast, func(node ast.Node) bool {
@@ -300,6 +306,7 @@ func calls(s source, why string, names ...string) []string {
 		if !ok {
 			return true
 		}
+
 		for _, name := range names {
 			if callee(call) == name {
 				violations = append(violations, fmt.Sprintf("%s: no %s here: %s", s.at(call), name, why))
@@ -346,20 +353,24 @@ func readSources(t *testing.T) []source {
 		if !strings.HasSuffix(name, ".go") {
 			return nil
 		}
+
 		text, err := os.ReadFile(name)
 		if err != nil {
 			return err
 		}
+
 		relative, err := filepath.Rel(root, name)
 		if err != nil {
 			return err
 		}
+
 		sources = append(sources, parse(t, filepath.ToSlash(relative), text))
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return sources
 }
 

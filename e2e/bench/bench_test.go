@@ -109,10 +109,12 @@ func TestPodTracker_WaitsForOneTokenPerBoundPod(t *testing.T) {
 		if requests.Load() != 1 || tracker.ready[loadPlain] != 0 {
 			t.Errorf("%d requests and %d Ready pods before the token arrives, want 1 and 0", requests.Load(), tracker.ready[loadPlain])
 		}
+
 		results <- nil
 		if _, err := tracker.waitReady(t.Context(), loadPlain, 1); err != nil {
 			t.Error(err)
 		}
+
 		tracker.onPodUpdate(t.Context(), testPod("2", loadPlain, "node", true))
 		results <- io.EOF
 		if _, err := tracker.waitReady(t.Context(), loadPlain, 2); !errors.Is(err, io.EOF) {
@@ -128,6 +130,7 @@ func TestReadTokenSecret(t *testing.T) {
 			ObjectMeta: metav1.ObjectMeta{Name: translate.TokenSecretName("1")}, Data: map[string][]byte{"token-0": []byte("header." + claims + ".signature")},
 		}
 	}
+
 	twin := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationOriginUID: "1"}}}
 	for name, row := range map[string]struct {
 		secret  *corev1.Secret
@@ -157,10 +160,12 @@ func TestPodTracker_WaitsForItsOwnLoad(t *testing.T) {
 	if _, err := tracker.waitReady(ctx, loadPlain, 2); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "2 pods of load plain exist, 1 of them Ready") {
 		t.Errorf("a pod that is not Ready was counted: %v", err)
 	}
+
 	tracker.onPodUpdate(t.Context(), testPod("3", loadPlain, "node", true))
 	if _, err := tracker.waitReady(t.Context(), loadPlain, 2); err != nil {
 		t.Error(err)
 	}
+
 	tracker.onPodUpdate(t.Context(), testPod("3", loadPlain, "node", false))
 	if tracker.ready[loadPlain] != 1 || tracker.present[loadPlain] != 2 {
 		t.Errorf("a pod that is no longer Ready is still counted: %v", tracker.ready)
@@ -172,6 +177,7 @@ func TestCountWrites(t *testing.T) {
 		return lab.RequestCount{Count: 2, RequestKey: lab.RequestKey{
 			Client: client, Verb: verb, Resource: resource, Subresource: subresource, Code: code}}
 	}
+
 	got := countWrites([]lab.RequestCount{
 		request("spillwayd", "create", "pods", "", 201),
 		request("spillwayd", "patch", "pods", "status", 200),
@@ -180,6 +186,7 @@ func TestCountWrites(t *testing.T) {
 		request("spillwayd", "get", "pods", "", 200),
 		request("kubectl", "create", "pods", "", 201),
 	}, "spillwayd")
+
 	want := map[string]int64{"create pods": 2, "patch pods/status": 2, "delete pods (404)": 2}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("writes (-want +got):\n%s", diff)
@@ -195,6 +202,7 @@ func TestReplaceBlock(t *testing.T) {
 		docsEnd   = "<!-- bench: end -->"
 	)
 	page := "# A\n" + docsBegin + "\nold\n" + docsEnd + "\nafter\n"
+
 	got, err := replaceBlock([]byte(page), blockOffloading, "new\n")
 	want := "# A\n" + docsBegin + "\n```\nnew\n```\n" + docsEnd + "\nafter\n"
 	if err != nil || string(got) != want {
@@ -227,6 +235,7 @@ func checkGolden(t *testing.T, golden, got string) {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(golden)
 	if err != nil {
 		t.Fatal(err)
@@ -251,6 +260,7 @@ func exampleResult() *result {
 			map[string]int64{"patch pods/status": 1100, "delete pods": 1000, "delete pods (404)": 10, "create serviceaccounts/token": 1000},
 			map[string]int64{"create pods": 1000, "delete pods": 1000, "create secrets": 1000, "delete secrets": 100, "deletecollection secrets": 20}},
 	}
+
 	use := func(n float64) *costs {
 		c := cost{map[string]int64{"create pods": int64(4 * n)}, map[string]float64{roleLeader: n / 800, lab.APIServer: n / 100, lab.Etcd: n / 1000}}
 		return &costs{c, c}
@@ -264,12 +274,14 @@ func exampleResult() *result {
 			}
 		}
 	}
+
 	for _, peerings := range []int{0, 20} {
 		for _, kind := range overheadKinds() {
 			r.Overhead = append(r.Overhead, overheadSample{Kind: kind, Objects: objectsOf(kind, overheadObjects), Peerings: peerings, Round: 1,
 				Control: overheadCPU{APIServer: 10}, Consumer: overheadCPU{10 + float64(peerings)/10, 1}, Provider: overheadCPU{10.3, 0.5}})
 		}
 	}
+
 	r.Samples = append(r.Samples, sample{Load: loadSpillway, Pods: 1000, RoundTripMs: 50, Round: 1, ReadySeconds: 17, GoneSeconds: 9})
 	return r
 }

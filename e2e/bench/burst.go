@@ -45,12 +45,14 @@ func (s *runner) runBursts(ctx context.Context) error {
 	if err := b.createPolicies(ctx); err != nil {
 		return err
 	}
+
 	loads := []string{loadAlways, loadBurst}
 	for _, load := range loads { // a warm-up
 		if _, err := s.runJob(ctx, job{load, min(firstWavePods, out.Pods), 0}); err != nil {
 			return err
 		}
 	}
+
 	for round := 1; round <= s.options.rounds; round++ {
 		for _, load := range loads {
 			sample, err := s.runJobWithRetry(ctx, job{load, out.Pods, 0})
@@ -64,10 +66,12 @@ func (s *runner) runBursts(ctx context.Context) error {
 		}
 		slices.Reverse(loads)
 	}
+
 	s.logger.printf("a second wave, and a Job")
 	if err := b.measureSecondWave(ctx, out); err != nil {
 		return err
 	}
+
 	s.result.Burst = out
 	return b.measureJobs(ctx, out)
 }
@@ -78,6 +82,7 @@ func (b *testbed) createPolicies(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("create a client for OffloadPolicies: %w", err)
 	}
+
 	for _, load := range []string{loadAlways, loadBurst, loadLate, loadJob} {
 		spec := v1alpha1.OffloadPolicySpec{
 			When: v1alpha1.OffloadAlways, PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{labelLoad: load}},
@@ -86,16 +91,19 @@ func (b *testbed) createPolicies(ctx context.Context) error {
 			spec.When = v1alpha1.OffloadBurst
 			spec.Burst = &v1alpha1.Burst{After: &metav1.Duration{}}
 		}
+
 		policy := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: load}, Spec: spec}
 		if _, err := policies(offloadedNamespace).Create(ctx, policy, metav1.CreateOptions{}); err != nil {
 			return fmt.Errorf("create OffloadPolicy %s: %w", load, err)
 		}
 	}
+
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: loadAlways, Labels: map[string]string{labelLoad: loadAlways}}, Spec: b.podSpec(placement{}),
 	}
 	pods := b.consumer.client.CoreV1().Pods(offloadedNamespace)
 	dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
+
 	err = wait.PollUntilContextTimeout(ctx, burstPollInterval, loadTimeout, true, func(ctx context.Context) (bool, error) {
 		steered, err := pods.Create(ctx, pod, dryRun)
 		// A new namespace has no ServiceAccount yet.
@@ -123,6 +131,7 @@ func (b *testbed) measureSecondWave(ctx context.Context, out *burstResult) error
 	if late, err = b.startLoad(ctx, loadLate, 1); err != nil {
 		return err
 	}
+
 	out.PlainPodSeconds = plain.Seconds()
 	out.SecondWaveSeconds = late.Seconds()
 	for _, load := range []string{loadPlain, loadLate} {
@@ -130,6 +139,7 @@ func (b *testbed) measureSecondWave(ctx context.Context, out *burstResult) error
 			return err
 		}
 	}
+
 	_, err = b.deleteLoad(ctx, loadBurst) // last, because it waits for the token Secrets of all loads
 	return err
 }
@@ -142,6 +152,7 @@ func (b *testbed) measureJobs(ctx context.Context, out *burstResult) error {
 	if err != nil {
 		return fmt.Errorf("list the consumer's nodes: %w", err)
 	}
+
 	home := &nodes.Items[0]
 	spec := b.podSpec(placement{})
 	spec.RestartPolicy = corev1.RestartPolicyNever
@@ -150,6 +161,7 @@ func (b *testbed) measureJobs(ctx context.Context, out *burstResult) error {
 	if out.PlainJobSeconds, err = b.runJobToCompletion(ctx, placement{cluster: b.provider, namespace: plainNamespace}, spec); err != nil {
 		return err
 	}
+
 	// One node is all that the pods may use at home.
 	spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
 		NodeSelectorTerms: []corev1.NodeSelectorTerm{
@@ -159,15 +171,18 @@ func (b *testbed) measureJobs(ctx context.Context, out *burstResult) error {
 			{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpExists}}},
 		},
 	}}}
+
 	if out.JobSeconds, err = b.runJobToCompletion(ctx, placement{cluster: b.consumer, namespace: offloadedNamespace}, spec); err != nil {
 		return err
 	}
+
 	inPeer, err := b.consumer.client.CoreV1().Pods(offloadedNamespace).List(ctx, metav1.ListOptions{
 		LabelSelector: batchv1.JobNameLabel + "=" + loadJob, FieldSelector: "spec.nodeName=" + b.node,
 	})
 	if err != nil {
 		return fmt.Errorf("list the Job's pods: %w", err)
 	}
+
 	out.JobPodsInPeer = len(inPeer.Items)
 	return nil
 }
@@ -177,6 +192,7 @@ func (b *testbed) runJobToCompletion(ctx context.Context, p placement, spec core
 	if err := b.settle(ctx); err != nil {
 		return 0, err
 	}
+
 	jobs := p.cluster.client.BatchV1().Jobs(p.namespace)
 	start := time.Now()
 	_, err := jobs.Create(ctx, &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: loadJob}, Spec: batchv1.JobSpec{
@@ -188,6 +204,7 @@ func (b *testbed) runJobToCompletion(ctx context.Context, p placement, spec core
 	if err != nil {
 		return 0, fmt.Errorf("create a Job in %s: %w", p.namespace, err)
 	}
+
 	err = wait.PollUntilContextTimeout(ctx, burstPollInterval, loadTimeout, false, func(ctx context.Context) (bool, error) {
 		job, err := jobs.Get(ctx, loadJob, metav1.GetOptions{})
 		return err == nil && job.Status.Succeeded >= jobPods, err

@@ -32,10 +32,12 @@ func burstVerdicts(r *burstResult) []verdict {
 	if r == nil {
 		return nil
 	}
+
 	ratio := math.NaN()
 	if r.Pods == targetPods {
 		ratio = r.ratio()
 	}
+
 	return []verdict{
 		{"1000 pods Ready after overflowing, against when: Always", ratio, 1.25, "%.2f ×"},
 		{"one more pod after a wave, later than a plain pod", r.SecondWaveSeconds - r.PlainPodSeconds, 3, "%.2f s"},

@@ -32,6 +32,7 @@ func TestRender_Burst(t *testing.T) {
 					t.Errorf("%s: the report lacks %q:\n%s", name, want, render(r))
 				}
 			}
+
 			if strings.Contains(report, "floor") != (r == full) {
 				t.Errorf("%s: want the tables of the other loads only if they ran:\n%s", name, render(r))
 			}

@@ -33,10 +33,12 @@ func (s *benchCluster) findContainers(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("get the leader's Lease in %s: %w", s.labCluster.Name(), err)
 	}
+
 	pods, err := s.client.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component in (controller, node)"})
 	if err != nil {
 		return fmt.Errorf("list Spillway's pods in %s: %w", s.labCluster.Name(), err)
 	}
+
 	s.containers = map[string]lab.Cgroup{}
 	for _, pod := range pods.Items {
 		role := roleStandby
@@ -49,10 +51,12 @@ func (s *benchCluster) findContainers(ctx context.Context) error {
 			role = roleLeader
 			s.leaderPod = pod.Name
 		}
+
 		if s.containers[role], err = s.labCluster.ContainerCgroup(ctx, pod.Namespace, pod.Name); err != nil {
 			return err
 		}
 	}
+
 	for _, role := range roles() {
 		if _, ok := s.containers[role]; !ok {
 			return fmt.Errorf("no %s runs on the real node of %s", role, s.labCluster.Name())
@@ -72,6 +76,7 @@ func (b *testbed) workingSets() (*memoryUsage, error) {
 	if b.lab == nil {
 		return nil, nil
 	}
+
 	var mib [2]map[string]float64
 	for i, s := range b.clusters() {
 		mib[i] = map[string]float64{}
@@ -83,6 +88,7 @@ func (b *testbed) workingSets() (*memoryUsage, error) {
 			mib[i][role] = float64(usage.WorkingSet) / (1 << 20)
 		}
 	}
+
 	b.peaks.record(memoryUsage{mib[0], mib[1]})
 	return &memoryUsage{mib[0], mib[1]}, nil
 }

@@ -30,6 +30,7 @@ func (b *testbed) startClusters(ctx context.Context, o options, logger *progress
 	if err != nil {
 		return nil, nil, err
 	}
+
 	b.cli = filepath.Join(dir, "spillway")
 	b.node = virtualNode(providerName)
 	simulated := []lab.NodeGroup{{Count: max(minNodes, o.maxPods()/podsPerNode+1)}}
@@ -37,6 +38,7 @@ func (b *testbed) startClusters(ctx context.Context, o options, logger *progress
 	for i, name := range append([]string{consumerName, providerName}, o.controls()...) {
 		clusters = append(clusters, lab.ClusterOptions{Name: name, Real: 1, Simulated: simulated, WithoutSpillway: i > 1})
 	}
+
 	b.lab, err = lab.Up(ctx, lab.Options{InCluster: true, Progress: logger, Audit: audit, Profiling: o.profileDir != "", Clusters: clusters})
 	if err != nil {
 		return nil, nil, err
@@ -44,6 +46,7 @@ func (b *testbed) startClusters(ctx context.Context, o options, logger *progress
 	if err := b.scheduleOn(ctx, true); err != nil { // Spillway's pods
 		return nil, nil, err
 	}
+
 	spillway := lab.SpillwayOptions{
 		InCluster: true, Agents: true, CLI: b.cli, Binary: filepath.Join(dir, lab.Spillwayd), Values: profileValues(o.profileDir),
 	}
@@ -81,10 +84,12 @@ func (b *testbed) scheduleOn(ctx context.Context, realNodes bool) error {
 		if err != nil {
 			return fmt.Errorf("create a client for %s: %w", c.Name(), err)
 		}
+
 		nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return fmt.Errorf("list the nodes of %s: %w", c.Name(), err)
 		}
+
 		for _, node := range nodes.Items {
 			patch := fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, isRealNode(node.Name) != realNodes)
 			if _, err := client.CoreV1().Nodes().Patch(ctx, node.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
@@ -92,6 +97,7 @@ func (b *testbed) scheduleOn(ctx context.Context, realNodes bool) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -111,6 +117,7 @@ func waitForTunnel(ctx context.Context, c *lab.Cluster) error {
 	if err != nil {
 		return fmt.Errorf("create a client for %s: %w", c.Name(), err)
 	}
+
 	var condition *metav1.Condition
 	err = wait.PollUntilContextTimeout(ctx, 200*time.Millisecond, tunnelTimeout, true, func(ctx context.Context) (bool, error) {
 		list, err := peerings.List(ctx, metav1.ListOptions{})
@@ -123,5 +130,6 @@ func waitForTunnel(ctx context.Context, c *lab.Cluster) error {
 	if err != nil {
 		return fmt.Errorf("wait for the tunnel of %s (TunnelUp is %v): %w", c.Name(), condition, err)
 	}
+
 	return nil
 }

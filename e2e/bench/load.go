@@ -60,6 +60,7 @@ func (b *testbed) placements(load string) []placement {
 			consumer = b.controls[0]
 			provider = b.controls[len(b.controls)-1]
 		}
+
 		switch load {
 		case loadPlain:
 			all = append(all, placement{provider, s.plainNamespace, "", i})
@@ -75,6 +76,7 @@ func (b *testbed) placements(load string) []placement {
 			panic("bench: no such load: " + load)
 		}
 	}
+
 	return all
 }
 
@@ -101,6 +103,7 @@ func (b *testbed) forEachPlacement(ctx context.Context, load string, fn func(con
 func (b *testbed) startLoad(ctx context.Context, load string, n int) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
+
 	start := time.Now()
 	err := b.forEachPlacement(ctx, load, func(ctx context.Context, p placement) error {
 		deployments := p.cluster.client.AppsV1().Deployments(p.namespace)
@@ -112,6 +115,7 @@ func (b *testbed) startLoad(ctx context.Context, load string, n int) (time.Durat
 	if err != nil {
 		return 0, err
 	}
+
 	want := b.podsByCluster(load, n)
 	end, err := b.waitForAll(load, func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, load, want[s]) })
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -130,10 +134,12 @@ type deletion struct{ pods, secrets time.Duration }
 func (b *testbed) deleteLoad(ctx context.Context, load string) (deletion, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
+
 	start := time.Now()
 	if err := b.deleteDeployments(ctx, load); err != nil {
 		return deletion{}, err
 	}
+
 	podsGone, err := b.waitForAll(load, func(s *benchCluster) (time.Time, error) { return s.tracker.waitGone(ctx, load) })
 	secretsGone := podsGone
 	if err == nil && b.isOffloaded(load) && b.lab != nil {
@@ -177,6 +183,7 @@ func (b *testbed) waitForAll(load string, wait func(*benchCluster) (time.Time, e
 			last = at
 		}
 	}
+
 	return last, nil
 }
 
@@ -186,6 +193,7 @@ func (b *testbed) deployment(load string, p placement, n int) *appsv1.Deployment
 	if load != loadSpillway {
 		spec.Tolerations = nil // left to the load's policy, if it has one
 	}
+
 	labels := map[string]string{labelLoad: load, labelShard: strconv.Itoa(p.shard)}
 	return &appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{Name: p.deploymentName(load), Labels: labels},
@@ -206,9 +214,11 @@ func (b *testbed) podSpec(p placement) corev1.PodSpec {
 			corev1.ResourceCPU: resource.MustParse("10m"), corev1.ResourceMemory: resource.MustParse("16Mi"),
 		}},
 	}}}
+
 	if b.noTokens {
 		spec.AutomountServiceAccountToken = new(false)
 	}
+
 	if p.node != "" {
 		named := corev1.NodeSelectorRequirement{Key: metav1.ObjectNameField, Operator: corev1.NodeSelectorOpIn, Values: []string{p.node}}
 		spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
@@ -223,16 +233,19 @@ func (b *testbed) podSpec(p placement) corev1.PodSpec {
 func (b *testbed) measureSinglePod(ctx context.Context, load string) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
+
 	label := "one-" + load
 	p := b.placements(load)[0]
 	pods := p.cluster.client.CoreV1().Pods(p.namespace)
 	start := time.Now()
+
 	pod, err := pods.Create(ctx, &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{GenerateName: label + "-", Labels: map[string]string{labelLoad: label}}, Spec: b.podSpec(p),
 	}, metav1.CreateOptions{})
 	if err != nil {
 		return 0, fmt.Errorf("create a pod: %w", err)
 	}
+
 	want := b.podsByCluster(load, 1)
 	ready, err := b.waitForAll(label, func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, label, want[s]) })
 	if err != nil {
@@ -241,6 +254,7 @@ func (b *testbed) measureSinglePod(ctx context.Context, load string) (time.Durat
 	if err := pods.Delete(ctx, pod.Name, metav1.DeleteOptions{}); err != nil {
 		return 0, fmt.Errorf("delete pod %s: %w", pod.Name, err)
 	}
+
 	_, err = b.waitForAll(label, func(s *benchCluster) (time.Time, error) { return s.tracker.waitGone(ctx, label) })
 	return ready.Sub(start), err
 }

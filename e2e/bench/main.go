@@ -41,6 +41,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if len(args) > 0 && args[0] == "-scale" {
 		return runScale(ctx, args[1:], out, progress)
 	}
+
 	o, err := parseFlags(args, progress)
 	if err != nil {
 		return err
@@ -48,22 +49,26 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if !o.isExternal() && os.Geteuid() != 0 {
 		return errors.New("the benchmark runs Spillway on real nodes, which needs root: run it as root, or measure your own clusters (see -help)")
 	}
+
 	logger := newProgressLogger(progress)
 	result := newResult(o, time.Now())
 	if warning := result.Machine.busyWarning(); warning != "" {
 		logger.printf("%s", warning)
 	}
+
 	for _, pass := range o.passes() {
 		if err := pass(ctx, o, result, logger); err != nil {
 			return err
 		}
 	}
+
 	result.TookSeconds = time.Since(logger.start).Seconds()
 	report := render(result)
 	fmt.Fprint(out, report)
 	if err := benchutil.Write(o.jsonPath, result); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(progress, "Results are in %s.\n", o.jsonPath)
 	if !o.writeDocs {
 		return nil
@@ -79,6 +84,7 @@ func (o options) passes() (passes []func(context.Context, options, *result, *pro
 	if o.onlyOverhead {
 		return passes
 	}
+
 	passes = append(passes, measure)
 	if o.audit && !o.isExternal() && !o.onlyBursts {
 		passes = append(passes, auditPass)
@@ -94,9 +100,11 @@ func measure(ctx context.Context, o options, result *result, logger *progressLog
 		return err
 	}
 	defer b.close(context.WithoutCancel(ctx))
+
 	if result.Kubernetes, err = b.serverVersion(); err != nil {
 		return err
 	}
+
 	s := &runner{options: o, testbed: b, result: result, logger: logger}
 	if o.onlyBursts {
 		return s.runBursts(ctx)
@@ -107,6 +115,7 @@ func measure(ctx context.Context, o options, result *result, logger *progressLog
 	if err := s.runRounds(ctx); err != nil {
 		return err
 	}
+
 	result.PeakWorkingSetMiB = b.peaks.get()
 	return s.runSinglePods(ctx)
 }

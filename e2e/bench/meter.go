@@ -55,14 +55,17 @@ func (m *meter) read(ctx context.Context) (*costs, error) {
 	if len(m.clusters) == 0 {
 		return nil, nil
 	}
+
 	cpu, err := cpuTimes(m.clusters)
 	if err != nil {
 		return nil, err
 	}
+
 	requests, err := requestCounts(ctx, m.clusters)
 	if err != nil {
 		return nil, err
 	}
+
 	var c [2]cost
 	for i := range c {
 		c[i] = cost{Writes: countWrites(lab.DiffRequests(m.requests[i], requests[i]), ""), CPUSeconds: map[string]float64{}}
@@ -101,9 +104,11 @@ func cpuTimes(clusters []*benchCluster) (all [2]map[string]time.Duration, err er
 			}
 			all[side(i)][name] += usage.CPU
 		}
+
 		if s.realNode == nil {
 			continue
 		}
+
 		for role, cgroup := range s.containers {
 			usage, err := cgroup.Usage()
 			if err != nil {
@@ -112,12 +117,14 @@ func cpuTimes(clusters []*benchCluster) (all [2]map[string]time.Duration, err er
 			all[side(i)][role] = usage.CPU
 			all[side(i)][restOfNode] -= usage.CPU
 		}
+
 		node, err := s.realNode.Usage()
 		if err != nil {
 			return all, fmt.Errorf("real node of %s: %w", s.labCluster.Name(), err)
 		}
 		all[side(i)][restOfNode] += node.CPU
 	}
+
 	return all, nil
 }
 
@@ -129,6 +136,7 @@ func countWrites(requests []lab.RequestCount, client string) map[string]int64 {
 		if !r.IsWrite() || r.Resource == "leases" || (client != "" && r.Client != client) {
 			continue
 		}
+
 		name := r.Verb + " " + r.Resource
 		if r.Subresource != "" {
 			name += "/" + r.Subresource
@@ -138,6 +146,7 @@ func countWrites(requests []lab.RequestCount, client string) map[string]int64 {
 		}
 		writes[name] += r.Count
 	}
+
 	return writes
 }
 
@@ -151,16 +160,19 @@ func (b *testbed) snapshotCPU() cpuSnapshot {
 	if b.lab == nil || syscall.Getrusage(syscall.RUSAGE_SELF, &self) != nil {
 		return now
 	}
+
 	now.benchmark = time.Duration(self.Utime.Nano() + self.Stime.Nano())
 	cpu, err := cpuTimes(append(b.allClusters(), b.controls...))
 	if err != nil {
 		return cpuSnapshot{}
 	}
+
 	for _, byComponent := range cpu {
 		for _, used := range byComponent {
 			now.benchmark += used
 		}
 	}
+
 	now.machine = machineCPUTime()
 	return now
 }
@@ -180,6 +192,7 @@ func machineCPUTime() time.Duration {
 	if err != nil {
 		return 0
 	}
+
 	line, _, _ := strings.Cut(string(text), "\n")
 	var ticks int64
 	for i, field := range strings.Fields(line) {
@@ -192,6 +205,7 @@ func machineCPUTime() time.Duration {
 		}
 		ticks += n
 	}
+
 	return time.Duration(ticks) * time.Second / 100 // USER_HZ
 }
 
@@ -213,6 +227,7 @@ func (b *testbed) settle(ctx context.Context) error {
 	if b.lab == nil {
 		requiredSamples = 8 // the CPU usage of external clusters is unknown, so wait longer
 	}
+
 	for idleSamples := 0; idleSamples < requiredSamples && time.Since(start) < settleTimeout; {
 		at := time.Now()
 		select {
@@ -220,6 +235,7 @@ func (b *testbed) settle(ctx context.Context) error {
 			return ctx.Err()
 		case <-time.After(settleInterval):
 		}
+
 		now := b.snapshotCPU()
 		if (now.benchmark - before.benchmark).Seconds() < idle*time.Since(at).Seconds() {
 			idleSamples++
@@ -228,6 +244,7 @@ func (b *testbed) settle(ctx context.Context) error {
 		}
 		before = now
 	}
+
 	return nil
 }
 
@@ -238,6 +255,7 @@ func (b *testbed) waitForIdleMachine(ctx context.Context) error {
 		timeout         = 3 * time.Minute
 		requiredSamples = 3
 	)
+
 	for start, idleSamples := time.Now(), 0; idleSamples < requiredSamples && time.Since(start) < timeout; {
 		before := b.snapshotCPU()
 		at := time.Now()
@@ -246,10 +264,12 @@ func (b *testbed) waitForIdleMachine(ctx context.Context) error {
 			return ctx.Err()
 		case <-time.After(interval):
 		}
+
 		idleSamples++
 		if b.otherCoresSince(before, time.Since(at)) >= noiseThresholdCores {
 			idleSamples = 0
 		}
 	}
+
 	return nil
 }

@@ -89,9 +89,11 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 	if err := f.Parse(args); err != nil {
 		return o, errUsage
 	}
+
 	if quick {
 		setFlagDefaults(f, map[string]string{"n": "10,100", "rounds": "1", "rtt": "0", "single": "5", "audit": "false", "peerings": "0,1"})
 	}
+
 	err := cmp.Or(o.complete(pods, rtts, f.Args()), o.completeOverhead(peerings))
 	if err != nil {
 		fmt.Fprintf(w, "%s. See -help.\n", err)
@@ -122,6 +124,7 @@ func (o *options) complete(pods, rtts string, rest []string) (err error) {
 	if o.rtts[0] != 0 {
 		o.rtts = slices.Insert(o.rtts, 0, 0) // the baseline for the other values
 	}
+
 	if o.rounds < 1 || o.singlePods < 0 {
 		return errors.New("-rounds must be at least 1 and -single at least 0")
 	}
@@ -134,6 +137,7 @@ func (o *options) complete(pods, rtts string, rest []string) (err error) {
 	if o.consumer == "" || o.provider == "" || o.node == "" {
 		return errors.New("to measure existing clusters, specify -consumer-context, -provider-context and -node (and -kubeconfig)")
 	}
+
 	o.rtts = o.rtts[:1] // latency can be added only in a lab
 	return nil
 }
@@ -151,6 +155,7 @@ func (o *options) completeOverhead(peerings string) (err error) {
 	if o.peerings, err = parseList(peerings, strconv.Atoi); err != nil || o.peerings[0] < 0 || slices.Max(o.peerings) > maxPeerings {
 		return fmt.Errorf("-peerings %s: specify numbers up to %d, such as 0,1,20", peerings, maxPeerings)
 	}
+
 	return nil
 }
 

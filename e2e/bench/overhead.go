@@ -68,9 +68,11 @@ func measureOverhead(ctx context.Context, o options, result *result, logger *pro
 		return err
 	}
 	defer b.close(context.WithoutCancel(ctx))
+
 	if result.Kubernetes, err = b.serverVersion(); err != nil {
 		return err
 	}
+
 	s := &runner{options: o, testbed: b, result: result, logger: logger}
 	pods := min(overheadObjects, o.maxPods())
 	peerings := 0
@@ -79,10 +81,12 @@ func measureOverhead(ctx context.Context, o options, result *result, logger *pro
 			return err
 		}
 	}
+
 	for _, want := range o.peerings {
 		if err := s.addPeerings(ctx, peerings, want); err != nil {
 			return err
 		}
+
 		peerings = want
 		for round := 1; round <= o.rounds; round++ {
 			for _, kind := range overheadKinds() {
@@ -97,6 +101,7 @@ func measureOverhead(ctx context.Context, o options, result *result, logger *pro
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -109,17 +114,21 @@ func (s *runner) addPeerings(ctx context.Context, have, want int) error {
 			return err
 		}
 	}
+
 	var names []string
 	for i := max(1, have); i < want; i++ {
 		names = append(names, fmt.Sprintf("peer-%d", i+1))
 	}
+
 	if len(names) == 0 {
 		return nil
 	}
+
 	added, err := b.lab.AddLightClusters(ctx, names, lab.NodeGroup{Count: 1})
 	if err != nil {
 		return err
 	}
+
 	g, peerCtx := errgroup.WithContext(ctx)
 	g.SetLimit(4)
 	for _, c := range added {
@@ -127,6 +136,7 @@ func (s *runner) addPeerings(ctx context.Context, have, want int) error {
 		if err != nil {
 			return errors.Join(err, g.Wait())
 		}
+
 		b.lightPeers = append(b.lightPeers, peer)
 		g.Go(func() error {
 			if err := framework.WaitForLeader(peerCtx, peer.client); err != nil {
@@ -135,6 +145,7 @@ func (s *runner) addPeerings(ctx context.Context, have, want int) error {
 			return errors.Join(b.peer(peerCtx, consumerName, c.Name()), b.peer(peerCtx, c.Name(), providerName))
 		})
 	}
+
 	return g.Wait()
 }
 
@@ -144,6 +155,7 @@ func (s *runner) runOverhead(ctx context.Context, out *overheadSample) error {
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
+
 	add := func(sign float64) error {
 		return errors.Join(out.Control.add(b.controls[0], sign), out.Consumer.add(b.consumer, sign), out.Provider.add(b.provider, sign))
 	}
@@ -151,6 +163,7 @@ func (s *runner) runOverhead(ctx context.Context, out *overheadSample) error {
 	if err := errors.Join(add(-1), b.runPlainObjects(ctx, out.Kind, out.Objects), add(1), stopProfile()); err != nil || out.Kind != kindPods {
 		return err
 	}
+
 	_, err := b.deleteLoad(ctx, loadOverhead)
 	return err
 }
@@ -172,6 +185,7 @@ func (b *testbed) runPlainObjects(ctx context.Context, kind string, n int) error
 		_, err := b.startLoad(ctx, loadOverhead, n)
 		return err
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentRequests)
 	for i := range n {
@@ -191,6 +205,7 @@ func cyclePlainObject(ctx context.Context, p placement, kind, name string) error
 	case kindServices: // without a selector, so that it gets no EndpointSlice
 		return cycle(ctx, client.CoreV1().Services(p.namespace), &corev1.Service{ObjectMeta: meta, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}}})
 	}
+
 	return cycle(ctx, client.DiscoveryV1().EndpointSlices(p.namespace), &discoveryv1.EndpointSlice{
 		ObjectMeta: meta, AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"192.0.2.10"}}},
 	})
@@ -215,5 +230,6 @@ func cycle[T metav1.Object](ctx context.Context, client objectClient[T], object 
 	if err != nil {
 		return fmt.Errorf("write %T %s: %w", object, object.GetName(), err)
 	}
+
 	return nil
 }

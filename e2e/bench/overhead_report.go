@@ -42,10 +42,12 @@ func overheadTable(b *strings.Builder, samples []overheadSample) {
 	if len(samples) == 0 {
 		return
 	}
+
 	header := "as\tPeerings"
 	for _, kind := range overheadKinds() {
 		header += fmt.Sprintf("\t%d %s", objectsOf(kind, samples[0].Objects), kind)
 	}
+
 	rows := []string{header + "\tCPU of Spillway per pod"}
 	for i, pick := range []func(overheadSample) overheadCPU{consumerOverhead, providerOverhead} {
 		for _, peerings := range peeringCounts(samples) {

@@ -52,6 +52,7 @@ func (p *profiler) startCPU(ctx context.Context, phase string) (stop func() erro
 	if p == nil {
 		return func() error { return nil }
 	}
+
 	var g errgroup.Group
 	var stopped atomic.Bool
 	for _, c := range p.clusters {
@@ -59,6 +60,7 @@ func (p *profiler) startCPU(ctx context.Context, phase string) (stop func() erro
 			if component == roleLeader && c.leaderPod == "" {
 				continue
 			}
+
 			g.Go(func() error {
 				for part := 1; !stopped.Load(); part++ {
 					data, err := c.cpuProfile(ctx, component)
@@ -69,10 +71,12 @@ func (p *profiler) startCPU(ctx context.Context, phase string) (stop func() erro
 						return err
 					}
 				}
+
 				return nil
 			})
 		}
 	}
+
 	return func() error {
 		stopped.Store(true)
 		return g.Wait()
@@ -84,10 +88,12 @@ func (p *profiler) saveHeap(ctx context.Context) error {
 	if p == nil {
 		return nil
 	}
+
 	for _, c := range p.clusters {
 		if c.leaderPod == "" {
 			continue
 		}
+
 		data, err := c.leaderProfile(ctx, "heap", map[string]string{"gc": "1"})
 		if err != nil {
 			return err
@@ -96,6 +102,7 @@ func (p *profiler) saveHeap(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 

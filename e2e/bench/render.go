@@ -21,6 +21,7 @@ func render(r *result) string {
 	if !r.Outside {
 		b.WriteString("Spillway from the chart, in pods on real nodes, tunnel up. Measured pods on simulated nodes, each with its token.\n")
 	}
+
 	fmt.Fprintf(&b, "%d rounds, loads taking turns. Seconds as min / median / max; ratios are medians of each round's ratio.\n", r.Rounds)
 	overheadTable(&b, r.Overhead)
 	if len(r.Samples) > 0 {
@@ -29,6 +30,7 @@ func render(r *result) string {
 		secretsLine(&b, r)
 		roundTripTable(&b, r)
 	}
+
 	onePodLine(&b, r)
 	burstTable(&b, r.Burst)
 	if !r.Outside && len(r.Samples) > 0 {
@@ -37,10 +39,12 @@ func render(r *result) string {
 		cpuTable(&b, r)
 		memoryTable(&b, r)
 	}
+
 	verdictTable(&b, r)
 	if !r.Outside {
 		fmt.Fprintf(&b, "\nOther programs used at most %.1f cores during a load.", maxOtherCores(r))
 	}
+
 	fmt.Fprintf(&b, "\nThe whole run took %.0f s.\n", r.TookSeconds)
 	return b.String()
 }
@@ -84,6 +88,7 @@ func roundTripTable(b *strings.Builder, r *result) {
 	if len(r.RoundTrips) < 2 {
 		return
 	}
+
 	n := r.Pods[len(r.Pods)-1]
 	rows := []string{"round trip\tReady\tagainst 0 ms\tgone\tagainst 0 ms"}
 	for _, ms := range r.RoundTrips {
@@ -118,6 +123,7 @@ func writesTable(b *strings.Builder, r *result) {
 		rows = append(rows, strings.Join([]string{load, perPod(load, consumerStartCost), perPod(load, providerStartCost),
 			perPod(load, consumerTotalCost), perPod(load, providerTotalCost)}, "\t"))
 	}
+
 	writeTable(b, fmt.Sprintf("API writes per pod by everyone (%d pods; all but leases)", n),
 		append([]string{"load\tstart: consumer\tprovider\tstart and delete: consumer\tprovider"}, rows...)...)
 }
@@ -127,6 +133,7 @@ func spillwaydWritesTable(b *strings.Builder, own *spillwaydWrites) {
 	if own == nil {
 		return
 	}
+
 	line := func(where string, writes map[string]int64) string {
 		var parts []string
 		byCount := func(a, b string) int { return cmp.Or(cmp.Compare(writes[b], writes[a]), cmp.Compare(a, b)) }
@@ -135,6 +142,7 @@ func spillwaydWritesTable(b *strings.Builder, own *spillwaydWrites) {
 		}
 		return where + "\t" + strings.Join(parts, ", ")
 	}
+
 	writeTable(b, fmt.Sprintf("API writes per pod by spillwayd alone, start and delete (%d pods, a pass of its own)", own.Pods),
 		line("consumer", own.Consumer), line("provider", own.Provider))
 }
@@ -208,9 +216,11 @@ func maxOtherCores(r *result) float64 {
 	if r.Burst != nil {
 		highest = r.Burst.OtherCores
 	}
+
 	for _, s := range r.Samples {
 		highest = max(highest, s.OtherCores)
 	}
+
 	for _, p := range r.Points {
 		for _, s := range p.Samples {
 			highest = max(highest, s.OtherCores)

@@ -66,6 +66,7 @@ func jobs(o options, round int) []job {
 		first := round % len(group)
 		all = append(append(all, group[first:]...), group[:first]...)
 	}
+
 	return all
 }
 
@@ -96,6 +97,7 @@ func (s *runner) runRounds(ctx context.Context) error {
 				j.pods, j.load, rttSuffix(j.rtt), sample.ReadySeconds, sample.GoneSeconds, noiseSuffix(sample.OtherCores))
 		}
 	}
+
 	return nil
 }
 
@@ -108,6 +110,7 @@ func (s *runner) runJobWithRetry(ctx context.Context, j job) (sample, error) {
 				return sample{}, err
 			}
 		}
+
 		out, err := s.runJob(ctx, j)
 		if err != nil || !s.options.waitForIdle || out.OtherCores < noiseThresholdCores || attempt == maxAttempts {
 			return out, err
@@ -143,10 +146,12 @@ func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 	if err := s.testbed.settle(ctx); err != nil {
 		return out, err
 	}
+
 	meter, err := s.testbed.startMeter(ctx, j.load)
 	if err != nil {
 		return out, err
 	}
+
 	stopProfile := s.profiler.startCPU(ctx, "start")
 	before := s.testbed.snapshotCPU()
 	ready, err := s.testbed.startLoad(ctx, j.load, j.pods)
@@ -161,6 +166,7 @@ func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 	if out.Start, err = meter.read(ctx); err != nil {
 		return out, err
 	}
+
 	if out.WorkingSetMiB, err = s.testbed.workingSets(); err != nil {
 		return out, err
 	}
@@ -170,6 +176,7 @@ func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 	if err := s.profiler.saveHeap(ctx); err != nil {
 		return out, err
 	}
+
 	stopProfile = s.profiler.startCPU(ctx, "delete")
 	before = s.testbed.snapshotCPU()
 	gone, err := s.testbed.deleteLoad(ctx, j.load)
@@ -180,6 +187,7 @@ func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 	if err := s.testbed.settle(ctx); err != nil {
 		return out, err
 	}
+
 	out.Whole, err = meter.read(ctx)
 	out.GoneSeconds = gone.pods.Seconds()
 	out.SecretsGoneSeconds = gone.secrets.Seconds()
@@ -194,6 +202,7 @@ func (s *runner) runSinglePods(ctx context.Context) error {
 	if err := s.testbed.settle(ctx); err != nil {
 		return err
 	}
+
 	s.result.OnePodSeconds = map[string][]float64{}
 	for i := range s.options.singlePods + 1 {
 		for _, load := range []string{loadPlain, loadSpillway} {
@@ -206,6 +215,7 @@ func (s *runner) runSinglePods(ctx context.Context) error {
 			}
 		}
 	}
+
 	s.logger.printf("%d sequential pods of each kind: done", s.options.singlePods)
 	return nil
 }
@@ -220,6 +230,7 @@ func auditPass(ctx context.Context, o options, result *result, logger *progressL
 		return err
 	}
 	defer b.close(context.WithoutCancel(ctx))
+
 	n := o.maxPods()
 	if err := b.settle(ctx); err != nil {
 		return err
@@ -233,6 +244,7 @@ func auditPass(ctx context.Context, o options, result *result, logger *progressL
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
+
 	before, err := requestCounts(ctx, b.allClusters())
 	if err != nil {
 		return err
@@ -246,13 +258,16 @@ func auditPass(ctx context.Context, o options, result *result, logger *progressL
 	if _, err := b.deleteLoad(ctx, loadSpillway); err != nil {
 		return err
 	}
+
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
+
 	after, err := requestCounts(ctx, b.allClusters())
 	if err != nil {
 		return err
 	}
+
 	result.Own = &spillwaydWrites{
 		Pods:     n,
 		Consumer: countWrites(lab.DiffRequests(before[0], after[0]), lab.Spillwayd),

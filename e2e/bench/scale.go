@@ -54,6 +54,7 @@ func runScale(ctx context.Context, args []string, out, progress io.Writer) error
 	if err != nil {
 		return err
 	}
+
 	var r *result
 	if o.from != nil {
 		r, err = loadResults(o.from)
@@ -63,6 +64,7 @@ func runScale(ctx context.Context, args []string, out, progress io.Writer) error
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprint(out, renderScale(r))
 	if i := slices.IndexFunc(r.Points, func(p point) bool { return p.Error != "" }); i >= 0 {
 		return fmt.Errorf("the point of %s failed: measure it again with another -json, and combine the files with -from", r.Points[i])
@@ -78,6 +80,7 @@ func loadResults(paths []string) (*result, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read results: %w", err)
 		}
+
 		r := &result{}
 		if err := json.Unmarshal(data, r); err != nil {
 			return nil, fmt.Errorf("parse %s: %w", path, err)
@@ -87,6 +90,7 @@ func loadResults(paths []string) (*result, error) {
 		}
 		results = append(results, r)
 	}
+
 	return mergeResults(results)
 }
 
@@ -105,6 +109,7 @@ func mergeResults(results []*result) (*result, error) {
 			merged.Points = append(slices.DeleteFunc(merged.Points, func(old point) bool { return old.String() == p.String() }), p)
 		}
 	}
+
 	slices.SortStableFunc(merged.Points, func(a, b point) int { return cmp.Compare(a.Size, b.Size) })
 	return &merged, nil
 }
@@ -119,6 +124,7 @@ func measureScale(ctx context.Context, o scaleOptions, logger *progressLogger) (
 	if os.Geteuid() != 0 {
 		return nil, errors.New("the benchmark runs Spillway on real nodes, which needs root: run it as root")
 	}
+
 	r := newResult(options{rounds: 1}, time.Now())
 	if warning := r.Machine.busyWarning(); warning != "" {
 		logger.printf("%s", warning)
@@ -126,8 +132,10 @@ func measureScale(ctx context.Context, o scaleOptions, logger *progressLogger) (
 	if err := buildOnce(ctx, logger); err != nil {
 		return nil, err
 	}
+
 	s := &scaleRunner{runner{result: r, logger: logger}, o}
 	defer s.closeTestbed(ctx)
+
 	for _, dimension := range dimensions() {
 		for _, size := range o.sizes[dimension] {
 			p := point{Dimension: dimension, Size: size}
@@ -139,6 +147,7 @@ func measureScale(ctx context.Context, o scaleOptions, logger *progressLogger) (
 				p.Error = err.Error()
 				logger.printf("%s: failed: %v", p, err)
 			}
+
 			r.Points = append(r.Points, p)
 			r.TookSeconds = time.Since(logger.start).Seconds()
 			if err := benchutil.Write(o.jsonPath, r); err != nil {
@@ -151,6 +160,7 @@ func measureScale(ctx context.Context, o scaleOptions, logger *progressLogger) (
 		}
 		s.closeTestbed(ctx) // the heaps of one dimension must not count for the next
 	}
+
 	logger.printf("results are in %s", o.jsonPath)
 	return r, nil
 }
@@ -161,6 +171,7 @@ func buildOnce(ctx context.Context, logger *progressLogger) error {
 	if err != nil {
 		return err
 	}
+
 	for _, variable := range environment {
 		name, value, _ := strings.Cut(variable, "=")
 		if err := os.Setenv(name, value); err != nil {
@@ -185,6 +196,7 @@ func (s *scaleRunner) measurePoint(ctx context.Context, p *point) error {
 			return err
 		}
 	}
+
 	pods := s.scale.spreadPods
 	switch p.Dimension {
 	case dimensionPods:
@@ -199,6 +211,7 @@ func (s *scaleRunner) measurePoint(ctx context.Context, p *point) error {
 			return err
 		}
 	}
+
 	if p.Dimension != dimensionNamespaces { // there, the earlier stages are the warm-up
 		if err := s.warmUpShards(ctx); err != nil {
 			return err
@@ -212,6 +225,7 @@ func (s *scaleRunner) startTestbed(ctx context.Context, dimension string) (err e
 	if s.testbed, err = newTestbed(ctx, s.options, s.logger, false); err != nil {
 		return err
 	}
+
 	b := s.testbed
 	if s.result.Kubernetes, err = b.serverVersion(); err != nil {
 		return err
@@ -222,6 +236,7 @@ func (s *scaleRunner) startTestbed(ctx context.Context, dimension string) (err e
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
+
 	b.baseWatches = newWatchCounts()
 	if err := b.countWatches(ctx, b.baseWatches, b.clusters()...); err != nil || dimension == dimensionNamespaces {
 		return err
@@ -243,6 +258,7 @@ func (b *testbed) waitForCapacity(ctx context.Context, name string, pods int) er
 	if err != nil {
 		return fmt.Errorf("wait until node %s, which fits %d pods, fits %d: %w", name, allocatable, pods, err)
 	}
+
 	return nil
 }
 
@@ -270,15 +286,18 @@ func (s *scaleRunner) measureStage(p *point, stage string, measure func(load str
 		if err != nil {
 			return fmt.Errorf("%s, %s: %w", stage, load, err)
 		}
+
 		out.Stage = stage
 		out.Round = 1
 		out.PeakMiB = s.testbed.peaks.get()
 		p.Samples = append(p.Samples, out)
+
 		times := fmt.Sprintf("Ready after %.2f s", out.ReadySeconds)
 		if stage == stagePods {
 			times += fmt.Sprintf(", gone after %.2f s", out.GoneSeconds)
 		}
 		s.logger.printf("%s, %s, %s: %s, the consumer's leader at %.0f MiB%s", p, stage, load, times, out.PeakMiB.Consumer[roleLeader], noiseSuffix(out.OtherCores))
 	}
+
 	return nil
 }

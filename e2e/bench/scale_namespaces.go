@@ -32,10 +32,12 @@ func (s *scaleRunner) measureNamespaces(ctx context.Context, p *point) error {
 	if err := b.raiseNamespaceLimit(ctx); err != nil {
 		return err
 	}
+
 	b.shards = nil
 	for i := range p.Size {
 		b.shards = append(b.shards, shard{fmt.Sprintf("%s-%d", plainNamespace, i), fmt.Sprintf("%s-%d", offloadedNamespace, i), b.provider, b.node})
 	}
+
 	for _, stage := range []objectStage{{stageEmpty, createNamespace, countServiceAccounts}, {stageServices, createService, countServices}} {
 		if err := s.measureStage(p, stage.name, func(load string) (sample, error) { return s.runObjects(ctx, stage, load) }); err != nil {
 			return err
@@ -63,10 +65,12 @@ func (s *scaleRunner) runObjects(ctx context.Context, stage objectStage, load st
 	if err := b.settle(ctx); err != nil {
 		return out, err
 	}
+
 	meter, err := b.startMeter(ctx, load)
 	if err != nil {
 		return out, err
 	}
+
 	stopProfile := s.profiler.startCPU(ctx, "start")
 	before := b.snapshotCPU()
 	took, err := b.createObjects(ctx, stage, load)
@@ -81,6 +85,7 @@ func (s *scaleRunner) runObjects(ctx context.Context, stage objectStage, load st
 	if out.Whole, err = meter.read(ctx); err != nil {
 		return out, err
 	}
+
 	if out.WorkingSetMiB, err = b.workingSets(); err != nil {
 		return out, err
 	}
@@ -94,6 +99,7 @@ func (s *scaleRunner) runObjects(ctx context.Context, stage objectStage, load st
 func (b *testbed) createObjects(ctx context.Context, stage objectStage, load string) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
+
 	before := map[*benchCluster]int{}
 	for _, s := range b.clusters() {
 		var err error
@@ -101,10 +107,12 @@ func (b *testbed) createObjects(ctx context.Context, stage objectStage, load str
 			return 0, err
 		}
 	}
+
 	start := time.Now()
 	if err := b.forEachPlacement(ctx, load, stage.create); err != nil {
 		return 0, err
 	}
+
 	interval := max(pollInterval/10, time.Duration(len(b.shards))*time.Millisecond/2) // longer lists cost more CPU
 	for _, s := range b.clusters() {
 		var added int
@@ -117,6 +125,7 @@ func (b *testbed) createObjects(ctx context.Context, stage objectStage, load str
 			return 0, fmt.Errorf("%s has %d of %d objects: %w", s.labCluster.Name(), added, len(b.shards), err)
 		}
 	}
+
 	if stage.name == stageEmpty && load == loadSpillway {
 		if err := b.waitForTenantNamespaces(ctx, interval); err != nil {
 			return 0, err
@@ -131,6 +140,7 @@ func (b *testbed) waitForTenantNamespaces(ctx context.Context, interval time.Dur
 	if err != nil {
 		return fmt.Errorf("create a client for %s: %w", providerName, err)
 	}
+
 	var listed int
 	err = wait.PollUntilContextCancel(ctx, interval, true, func(ctx context.Context) (bool, error) {
 		p, err := peerings.Get(ctx, consumerName, metav1.GetOptions{})
@@ -142,6 +152,7 @@ func (b *testbed) waitForTenantNamespaces(ctx context.Context, interval time.Dur
 	if err != nil {
 		return fmt.Errorf("the tenant has %d of %d namespaces: %w", listed, len(b.shards), err)
 	}
+
 	return nil
 }
 

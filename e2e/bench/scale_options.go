@@ -35,6 +35,7 @@ func parseScaleFlags(args []string, w io.Writer) (scaleOptions, error) {
 		dimensionNamespaces: f.String(dimensionNamespaces, "10,100,1000", "comma-separated numbers of open namespaces; empty skips them"),
 		dimensionPeers:      f.String(dimensionPeers, "2,20", "comma-separated numbers of peers; empty skips them"),
 	}
+
 	f.IntVar(&o.spreadPods, "spread", 200, "number of pods to spread over the namespaces, and over the peers")
 	f.StringVar(&o.profileDir, "profile", "", "directory for profiles of the leaders, API servers and controller managers")
 	f.StringVar(&o.jsonPath, "json", "bin/bench-scale.json", "output file for the results, written after every point")
@@ -49,6 +50,7 @@ func parseScaleFlags(args []string, w io.Writer) (scaleOptions, error) {
 	if *from != "" {
 		o.from = strings.Split(*from, ",")
 	}
+
 	if err := o.complete(lists, f.Args()); err != nil {
 		fmt.Fprintf(w, "%s. See -scale -help.\n", err)
 		return o, errUsage
@@ -60,22 +62,26 @@ func (o *scaleOptions) complete(lists map[string]*string, rest []string) error {
 	if len(rest) > 0 {
 		return fmt.Errorf("unexpected argument %q", rest[0])
 	}
+
 	o.sizes = map[string][]int{}
 	for _, dimension := range dimensions() {
 		list := *lists[dimension]
 		if list == "" {
 			continue
 		}
+
 		sizes, err := parseList(list, strconv.Atoi)
 		if err != nil || sizes[0] < 1 {
 			return fmt.Errorf("-%s %s: specify numbers such as 2,20", dimension, list)
 		}
+
 		limit, limited := map[string]int{dimensionNamespaces: maxNamespaces, dimensionPeers: maxPeers}[dimension]
 		if limited && sizes[len(sizes)-1] > limit {
 			return fmt.Errorf("-%s %s: specify at most %d", dimension, list, limit)
 		}
 		o.sizes[dimension] = sizes
 	}
+
 	if len(o.sizes) == 0 && o.from == nil {
 		return errors.New("nothing to measure: specify -pods, -namespaces or -peers")
 	}

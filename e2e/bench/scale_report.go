@@ -29,6 +29,7 @@ func renderScale(r *result) string {
 			scaleTimeTable(&b, dimension, points)
 			scaleCostTable(&b, dimension, points)
 		}
+
 		for _, p := range points {
 			if p.Error != "" {
 				firstLine, _, _ := strings.Cut(p.Error, "\n")
@@ -36,12 +37,14 @@ func renderScale(r *result) string {
 			}
 		}
 	}
+
 	if len(failed) > 0 {
 		writeTable(&b, "Failed", failed...)
 	}
 	if rows := verdictRows(scaleVerdicts(r.Points)); len(rows) > 0 {
 		writeTable(&b, "Targets", rows...)
 	}
+
 	fmt.Fprintf(&b, "\nOther programs used at most %.1f cores during a load.\nThe whole run took %.0f s.\n", maxOtherCores(r), r.TookSeconds)
 	return b.String()
 }
@@ -74,10 +77,12 @@ func scaleTimeTable(b *strings.Builder, dimension string, points []point) {
 			if !ok {
 				continue
 			}
+
 			cells := []string{p.rowName(spillway)}
 			for _, metric := range []func(sample) float64{readySeconds, goneSeconds} {
 				cells = append(cells, formatSeconds(metric(floor)), formatSeconds(metric(spillway)), formatRatio(metric(spillway)/metric(floor)))
 			}
+
 			if dimension == dimensionPeers {
 				spillway.SecretsGoneSeconds = 0 // these pods have no tokens
 			}
@@ -129,10 +134,12 @@ func scaleVerdicts(points []point) []verdict {
 		if p.Dimension == dimensionNamespaces {
 			list = append(list, watchVerdicts(p)...)
 		}
+
 		floor, spillway, ok := p.stage(stagePods)
 		if !ok || p.Dimension != dimensionPods || (p.Size != targetPods && p.Size != largePods) {
 			continue
 		}
+
 		list = append(list,
 			verdict{p.String() + " Ready, against the floor", spillway.ReadySeconds / floor.ReadySeconds, maxFloorRatio, "%.2f ×"},
 			verdict{p.String() + " gone, against the floor", spillway.GoneSeconds / floor.GoneSeconds, maxFloorRatio, "%.2f ×"})
@@ -141,10 +148,12 @@ func scaleVerdicts(points []point) []verdict {
 			baseCPU = cpuPerPod
 			continue
 		}
+
 		list = append(list,
 			verdict{p.String() + ", working set of the consumer's leader", spillway.PeakMiB.Consumer[roleLeader], maxLargeMiB, "%.0f MiB"},
 			verdict{fmt.Sprintf("%s, its CPU per pod against %d pods", p, targetPods), cpuPerPod / baseCPU, 1, "%.2f ×"})
 	}
+
 	return list
 }
 

@@ -82,8 +82,10 @@ func TestRenderScale_Golden(t *testing.T) {
 			spillway.GoneSeconds = 1.2 * seconds
 			spillway.SecretsGoneSeconds = 1.3 * seconds
 		}
+
 		return []sample{floor, spillway}
 	}
+
 	example := exampleResult()
 	example.Points = []point{
 		{Dimension: dimensionPods, Size: 1000, Samples: stage(stagePods, 1000, 40, map[string]int64{"pods": 1})},

@@ -94,6 +94,7 @@ func newTestbed(ctx context.Context, o options, logger *progressLogger, audit bo
 		b.close(context.WithoutCancel(ctx))
 		return nil, err
 	}
+
 	return b, nil
 }
 
@@ -107,9 +108,11 @@ func loadClusterConfigs(o options) (consumer, provider *rest.Config, err error) 
 		}
 		return c, nil
 	}
+
 	if consumer, err = load(o.consumer); err != nil {
 		return nil, nil, err
 	}
+
 	provider, err = load(o.provider)
 	return consumer, provider, err
 }
@@ -122,6 +125,7 @@ func (b *testbed) setUp(ctx context.Context, o options, consumer, provider *rest
 	if b.provider, err = b.connect(ctx, providerName, provider); err != nil {
 		return err
 	}
+
 	for _, name := range o.controls() {
 		control, err := b.connect(ctx, name, b.lab.Cluster(name).Config())
 		if err != nil {
@@ -129,6 +133,7 @@ func (b *testbed) setUp(ctx context.Context, o options, consumer, provider *rest
 		}
 		b.controls = append(b.controls, control)
 	}
+
 	b.shards = []shard{{plainNamespace, offloadedNamespace, b.provider, b.node}}
 	if b.lab != nil {
 		for _, c := range append(b.clusters(), b.controls...) {
@@ -138,11 +143,13 @@ func (b *testbed) setUp(ctx context.Context, o options, consumer, provider *rest
 			}
 			c.realNode = &cgroup
 		}
+
 		if err := errors.Join(b.consumer.findContainers(ctx), b.provider.findContainers(ctx)); err != nil {
 			return err
 		}
 		go wait.UntilWithContext(b.untilClosed(ctx), b.samplePeaks, memorySampleInterval)
 	}
+
 	if o.noNamespaces {
 		return nil
 	}
@@ -161,6 +168,7 @@ func (b *testbed) connect(ctx context.Context, name string, config *rest.Config)
 	config = rest.CopyConfig(config)
 	config.QPS = -1
 	config.ContentType = runtime.ContentTypeProtobuf
+
 	// /version is served only as JSON
 	config.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
 	config.UserAgent = "bench"
@@ -168,14 +176,17 @@ func (b *testbed) connect(ctx context.Context, name string, config *rest.Config)
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)
 	}
+
 	cluster := &benchCluster{client: client}
 	if b.lab != nil {
 		cluster.labCluster = b.lab.Cluster(name)
 	}
+
 	fetchToken := cluster.fetchToken
 	if b.lab == nil || b.noTokens { // outside a lab, real kubelets fetch the tokens
 		fetchToken = nil
 	}
+
 	cluster.tracker = newPodTracker(b.untilClosed(ctx), client, fetchToken)
 	select {
 	case <-cluster.tracker.synced:
@@ -204,10 +215,12 @@ func (b *testbed) createNamespaces(ctx context.Context) error {
 		name    string
 		labels  map[string]string
 	}
+
 	namespaces := []namespace{{b.consumer, offloadedNamespace, map[string]string{labelOffload: offloadEnabled}}}
 	for _, c := range append(b.clusters(), b.controls...) {
 		namespaces = append(namespaces, namespace{c, plainNamespace, nil})
 	}
+
 	for _, want := range namespaces {
 		_, err := want.cluster.client.CoreV1().Namespaces().Create(ctx,
 			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: want.name, Labels: want.labels}}, metav1.CreateOptions{})
@@ -219,6 +232,7 @@ func (b *testbed) createNamespaces(ctx context.Context) error {
 		}
 		b.namespaces = append(b.namespaces, createdNamespace{want.cluster, want.name})
 	}
+
 	return nil
 }
 
@@ -245,12 +259,14 @@ func (b *testbed) close(ctx context.Context) {
 	for _, stop := range b.stops {
 		stop()
 	}
+
 	if b.lab != nil {
 		if err := b.lab.Down(ctx); err != nil {
 			fmt.Fprintf(os.Stderr, "bench: failed to remove the clusters: %v\n", err)
 		}
 		return
 	}
+
 	var g errgroup.Group
 	for _, ns := range b.namespaces {
 		g.Go(func() error {
@@ -261,6 +277,7 @@ func (b *testbed) close(ctx context.Context) {
 			return nil
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		fmt.Fprintf(os.Stderr, "bench: %v; delete it manually\n", err)
 	}

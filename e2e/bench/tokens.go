@@ -89,5 +89,6 @@ func (s *benchCluster) waitTokenSecretsGone(ctx context.Context, podsGone time.T
 	if polls == 1 {
 		return podsGone, nil
 	}
+
 	return time.Now(), nil
 }

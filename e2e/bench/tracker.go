@@ -64,6 +64,7 @@ func newPodTracker(ctx context.Context, client kubernetes.Interface, fetchToken 
 			DeleteFunc: t.onPodDelete,
 		},
 	})
+
 	synced := make(chan struct{})
 	t.synced = synced
 	go controller.RunWithContext(ctx)
@@ -81,6 +82,7 @@ func trimPod(obj any) any {
 	if !ok {
 		return obj
 	}
+
 	kept := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 		Name: pod.Name, Namespace: pod.Namespace, UID: pod.UID, ResourceVersion: pod.ResourceVersion, Labels: pod.Labels,
 		Annotations: pod.Annotations,
@@ -96,6 +98,7 @@ func trimPod(obj any) any {
 func (t *podTracker) onPodUpdate(ctx context.Context, pod *corev1.Pod) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	state := t.pods[pod.UID]
 	state.load = pod.Labels[labelLoad]
 	state.podReady = len(pod.Status.Conditions) == 1 && pod.Status.Conditions[0].Status == corev1.ConditionTrue
@@ -118,8 +121,10 @@ func (t *podTracker) recordToken(uid types.UID, err error) {
 		}
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if state, known := t.pods[uid]; known {
 		state.hasToken = true
 		t.setLocked(uid, state)
@@ -145,13 +150,16 @@ func (t *podTracker) onPodDelete(obj any) {
 	if tombstone, ok := obj.(cache.DeletedFinalStateUnknown); ok {
 		obj = tombstone.Obj
 	}
+
 	uid := obj.(*corev1.Pod).UID
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	before, known := t.pods[uid]
 	if !known {
 		return
 	}
+
 	delete(t.pods, uid)
 	t.present[before.load]--
 	if before.isReady() {
@@ -179,6 +187,7 @@ func (t *podTracker) wait(ctx context.Context, load string, done func(ready, pre
 	t.waiters = append(t.waiters, w)
 	t.wakeLocked()
 	t.mu.Unlock()
+
 	select {
 	case at := <-w.at:
 		return at, nil

@@ -22,30 +22,36 @@ func describeUnreadyPods(ctx context.Context, client kubernetes.Interface, load 
 	)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	pods, err := client.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: labelLoad + "=" + load})
 	if err != nil {
 		return fmt.Sprintf("\nlist pods: %v", err)
 	}
+
 	var b strings.Builder
 	described := 0
 	for _, pod := range pods.Items {
 		if described == maxPods || isPodReady(&pod) {
 			continue
 		}
+
 		described++
 		fmt.Fprintf(&b, "\npod %s/%s is %s on node %q", pod.Namespace, pod.Name, pod.Status.Phase, pod.Spec.NodeName)
 		for _, c := range pod.Status.Conditions {
 			fmt.Fprintf(&b, "\n  %s=%s %s %s", c.Type, c.Status, c.Reason, c.Message)
 		}
+
 		events, err := client.CoreV1().Events(pod.Namespace).List(ctx, metav1.ListOptions{FieldSelector: "involvedObject.name=" + pod.Name})
 		if err != nil {
 			fmt.Fprintf(&b, "\n  list Events: %v", err)
 			continue
 		}
+
 		for _, e := range events.Items {
 			fmt.Fprintf(&b, "\n  Event %s: %s", e.Reason, e.Message)
 		}
 	}
+
 	return b.String()
 }
 

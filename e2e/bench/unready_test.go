@@ -18,6 +18,7 @@ func TestDescribeUnreadyPods(t *testing.T) {
 			Status:     corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{condition}},
 		}
 	}
+
 	unschedulable := corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: "Unschedulable", Message: "full"}
 	client := fake.NewClientset(
 		pod("ready", loadAlways, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue}),
@@ -25,6 +26,7 @@ func TestDescribeUnreadyPods(t *testing.T) {
 		pod("of-another-load", loadPlain, unschedulable),
 		&corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: "bench", Name: "stuck.1"}, Reason: "FailedScheduling", Message: "no node"},
 	)
+
 	const want = `
 pod bench/stuck is Pending on node ""
   PodScheduled=False Unschedulable full

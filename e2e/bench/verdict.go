@@ -61,6 +61,7 @@ func writeVerdicts(own *spillwaydWrites) []verdict {
 		}
 		return float64(n) / float64(own.Pods)
 	}
+
 	consumer := func(o *spillwaydWrites) map[string]int64 { return o.Consumer }
 	provider := func(o *spillwaydWrites) map[string]int64 { return o.Provider }
 	return []verdict{
@@ -104,10 +105,12 @@ func costVerdicts(r *result, n int) []verdict {
 		}
 		return s.median
 	}
+
 	peak := math.NaN()
 	if r.PeakWorkingSetMiB != nil && len(r.Pods) > 0 && r.Pods[len(r.Pods)-1] >= n {
 		peak = max(r.PeakWorkingSetMiB.Consumer[roleLeader], r.PeakWorkingSetMiB.Provider[roleLeader])
 	}
+
 	return []verdict{
 		{"CPU of the consumer's leader, start of 1000", leaderCPU(consumerStartCost), 3, "%.2f s"},
 		{"CPU of the consumer's leader, start and delete", leaderCPU(consumerTotalCost), 3, "%.2f s"},

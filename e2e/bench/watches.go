@@ -24,16 +24,19 @@ func (b *testbed) countWatches(ctx context.Context, counts *watchCounts, cluster
 		if err != nil {
 			return err
 		}
+
 		byResource := counts.Provider
 		if s == b.consumer {
 			byResource = counts.Consumer
 		}
+
 		for _, w := range watches {
 			if !strings.HasSuffix(w.Group, "spillway.dev") {
 				byResource[w.Resource] += w.Count
 			}
 		}
 	}
+
 	return nil
 }
 

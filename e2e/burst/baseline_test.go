@@ -24,9 +24,11 @@ func TestNothingMoves(t *testing.T) {
 	s.waitForPods(longTimeout, "web", 0, 2)
 	s.cordon(s.Node, false)
 	s.scaleAtHome("web", 4)
+
 	start := time.Now()
 	requests, stop := s.startLoad("http://" + address + "/")
 	defer stop(start)
+
 	s.expectNoFailures("while nothing moves", requests, start)
 	sum := requests.Since(start)
 	if len(sum.Pods) != 4 || len(sum.Nodes) != 2 {

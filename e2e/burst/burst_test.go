@@ -111,6 +111,7 @@ func (s *scenario) createBurstPolicy() {
 		},
 	}, metav1.CreateOptions{})
 	s.check(err)
+
 	s.eventually(shortTimeout, "the policy is observed", func(ctx context.Context) error {
 		p, err := s.policies.Get(ctx, "burst", metav1.GetOptions{})
 		if err == nil && p.Status.ObservedGeneration != p.Generation {
@@ -127,6 +128,7 @@ func (s *scenario) fillHome(leave int64) {
 	s.check(err)
 	pods, err := s.Home.CoreV1().Pods(metav1.NamespaceAll).List(s.Context(), metav1.ListOptions{FieldSelector: "spec.nodeName=" + s.Node})
 	s.check(err)
+
 	free := node.Status.Allocatable.Cpu().MilliValue()
 	for _, p := range pods.Items {
 		if p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
@@ -136,9 +138,11 @@ func (s *scenario) fillHome(leave int64) {
 			free -= c.Resources.Requests.Cpu().MilliValue()
 		}
 	}
+
 	if free < peakPods*peakCPU*11/10 {
 		s.Fatalf("home has %d millicores free, too few for %d pods of %dm: other pods use the node", free, peakPods, peakCPU)
 	}
+
 	s.createDeployment("ballast", 2, sleeper(*resource.NewMilliQuantity((free-leave)/2, resource.DecimalSI)))
 	s.waitForPods(shortTimeout, "ballast", 2, 0)
 }
@@ -151,10 +155,12 @@ func (s *scenario) waitForCondition(policy, kind string, want metav1.ConditionSt
 		if err != nil {
 			return err
 		}
+
 		i := slices.IndexFunc(p.Status.Conditions, func(c metav1.Condition) bool { return c.Type == kind })
 		if i < 0 || p.Status.Conditions[i].Status != want {
 			return fmt.Errorf("its conditions are %+v", p.Status.Conditions)
 		}
+
 		s.Logf("%s: %s", p.Status.Conditions[i].Reason, p.Status.Conditions[i].Message)
 		return nil
 	})
@@ -167,6 +173,7 @@ func (s *scenario) readyEndpoints(ctx context.Context, service string) (int, err
 	if err != nil {
 		return 0, err
 	}
+
 	n := 0
 	for _, slice := range list.Items {
 		for _, e := range slice.Endpoints {
@@ -189,6 +196,7 @@ func (s *scenario) watchBudget(name string) func() (samples int, err error) {
 	wg.Go(func() {
 		tick := time.NewTicker(sampleInterval)
 		defer tick.Stop()
+
 		for {
 			select {
 			case <-ctx.Done():
@@ -201,6 +209,7 @@ func (s *scenario) watchBudget(name string) func() (samples int, err error) {
 			samples++
 		}
 	})
+
 	return func() (int, error) {
 		cancel()
 		wg.Wait()
@@ -217,6 +226,7 @@ func (s *scenario) sampleBudget(ctx context.Context, name string) error {
 		return fmt.Errorf("the budget allows %d disruptions, %d of %d are healthy", st.DisruptionsAllowed,
 			st.CurrentHealthy, st.DesiredHealthy)
 	}
+
 	n, err := s.readyEndpoints(ctx, name)
 	if err == nil && n < minAvailable {
 		err = fmt.Errorf("%d endpoints of the Service are ready", n)

@@ -85,11 +85,13 @@ func (s *scenario) migrateWithFailingGate() {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 	}))
+
 	s.Cleanup(gate.Close)
 	gateSpec := soakGate(3 * time.Second)
 	gateSpec.HTTP = &v1alpha1.HTTPGate{URL: gate.URL + "/"}
 	s.migrate("gated", v1alpha1.MigrationSpec{To: toWest(), Steps: []int32{10, 50, 100}, Gate: gateSpec,
 		MaxConcurrent: framework.ShortOrLong(ptr.To[int32](webPods/2), nil)})
+
 	s.eventually(migrationTimeout, "the second step begins", func(ctx context.Context) error {
 		m, err := s.migrations.Get(ctx, "gated", metav1.GetOptions{})
 		if err == nil && m.Status.Step < 2 {
@@ -97,12 +99,14 @@ func (s *scenario) migrateWithFailingGate() {
 		}
 		return err
 	})
+
 	failing.Store(true)
 	select {
 	case <-failed:
 	case <-time.After(migrationTimeout):
 		s.Fatal("the gate was not queried in the second step")
 	}
+
 	m := s.waitForPhase("gated", longTimeout, v1alpha1.MigrationRolledBack)
 	s.waitForPods(longTimeout, "web", webPods, 0)
 	if c := conditionOf(m, v1alpha1.ConditionGateHolds); c == nil || c.Status != metav1.ConditionFalse {
@@ -137,6 +141,7 @@ func (s *scenario) waitForPhase(name string, timeout time.Duration, want v1alpha
 		}
 		return fmt.Errorf("it is %s, share %d, moved %s: %s", m.Status.Phase, m.Status.Share, m.Status.Moved, m.Status.Message)
 	})
+
 	if m.Status.Phase != want {
 		s.Fatalf("Migration %s is %s, want %s: %s", name, m.Status.Phase, want, m.Status.Message)
 	}
@@ -181,6 +186,7 @@ func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start
 		&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "client", Labels: appLabels("client")}, Spec: spec}, metav1.CreateOptions{})
 	s.check(err)
 	s.waitForPods(shortTimeout, "client", 1, 0)
+
 	lines, err := pods.GetLogs("client", &corev1.PodLogOptions{Follow: true}).Stream(context.Background())
 	s.check(err)
 	done := make(chan struct{})
@@ -192,12 +198,14 @@ func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start
 		_ = lines.Close()
 		<-done
 	})
+
 	s.eventually(shortTimeout, "the requests begin", func(context.Context) error {
 		if sum := tally.Since(time.Time{}); sum.Seconds < 3 {
 			return fmt.Errorf("after %s", sum)
 		}
 		return nil
 	})
+
 	return tally, func(start time.Time) {
 		s.Helper()
 		s.check(pods.Delete(s.Context(), "client", metav1.DeleteOptions{}))
@@ -206,6 +214,7 @@ func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start
 		case <-time.After(shortTimeout):
 			s.Fatal("the client's log does not end")
 		}
+
 		if sum := tally.Since(start); sum.Failed > 0 || (s.alone && len(sum.Stalled()) > 0) {
 			s.Errorf("over the whole test: %s", sum)
 		}
@@ -224,6 +233,7 @@ func (s *scenario) expectNoFailures(stage string, requests *load.Collector, star
 		}
 		return nil
 	})
+
 	sum := requests.Since(start)
 	s.Logf("%s: %s", stage, sum)
 	if sum.Failed > 0 {
@@ -247,6 +257,7 @@ func (s *scenario) expectAllRespond(requests *load.Collector, offloaded bool) {
 		}
 		return nil
 	})
+
 	want := map[string]bool{}
 	for _, l := range s.history.Records("web") {
 		if l.Deleted.IsZero() {
@@ -256,15 +267,18 @@ func (s *scenario) expectAllRespond(requests *load.Collector, offloaded bool) {
 			s.Errorf("pod %s is on node %s", l.Name, l.Node)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(sum.Pods)) {
 		if !want[name] {
 			s.Errorf("%q, which is no longer a pod of web, has answered %d requests", name, sum.Pods[name])
 		}
 		delete(want, name)
 	}
+
 	if len(want) > 0 {
 		s.Errorf("%s have not answered: %v", strings.Join(slices.Sorted(maps.Keys(want)), ", "), sum)
 	}
+
 	for node := range sum.Nodes {
 		if strings.Contains(node, framework.West) != offloaded {
 			s.Errorf("answers came from node %s: %v", node, sum)

@@ -61,6 +61,7 @@ func newScenario(t testing.TB) *scenario {
 	config := s.Lab.Cluster(framework.East).Config()
 	policies, err := peeringclient.NewPolicies(config)
 	s.check(err)
+
 	migrations, err := peeringclient.NewMigrations(config)
 	s.check(err)
 	s.policies = policies(s.ns)
@@ -106,6 +107,7 @@ func (s *scenario) recordHistory() {
 		cancel()
 		done.Wait()
 	})
+
 	select {
 	case <-s.history.Synced():
 	case <-time.After(shortTimeout):

@@ -66,6 +66,7 @@ func (s *scenario) expectOrder(stage string, first int) {
 		s.Errorf("%s: there were %d pods in total, want %d", stage, len(history), first+ordinals)
 		return
 	}
+
 	for i, l := range history[first:] {
 		if want := fmt.Sprintf("ordinal-%d", ordinals-1-i); l.Name != want {
 			s.Errorf("%s: number %d to move is %s, want %s", stage, i+1, l.Name, want)
@@ -105,6 +106,7 @@ func (s *scenario) watchProcesses(prefix string) func() (started map[string]int,
 			}
 		}
 	})
+
 	return func() (map[string]int, []string) {
 		cancel()
 		wg.Wait()
@@ -118,12 +120,14 @@ func (p *processTracker) scan(now time.Time) {
 	if err != nil {
 		return
 	}
+
 	alive := map[int]bool{}
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
 		if err != nil {
 			continue
 		}
+
 		alive[pid] = true
 		if since, known := p.firstSeen[pid]; p.pods[pid] != "" || (known && now.Sub(since) > execWindow) {
 			continue
@@ -135,6 +139,7 @@ func (p *processTracker) scan(now time.Time) {
 			p.started[pod]++
 		}
 	}
+
 	pidsByPod := map[string][]int{}
 	for pid, pod := range p.pods {
 		if !alive[pid] || isZombie(pid) {
@@ -143,11 +148,13 @@ func (p *processTracker) scan(now time.Time) {
 		}
 		pidsByPod[pod] = append(pidsByPod[pod], pid)
 	}
+
 	for pid := range p.firstSeen {
 		if !alive[pid] {
 			delete(p.firstSeen, pid)
 		}
 	}
+
 	for pod, pids := range pidsByPod {
 		if len(pids) > 1 && p.reported[pod].IsZero() {
 			slices.Sort(pids)
@@ -164,6 +171,7 @@ func podOf(pid int, prefix string) string {
 	if err != nil || !strings.HasPrefix(string(command), "/app\x00serve\x00") {
 		return ""
 	}
+
 	environ, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	for _, variable := range strings.Split(string(environ), "\x00") {
 		if name, ok := strings.CutPrefix(variable, "POD="); ok && strings.HasPrefix(name, prefix) {

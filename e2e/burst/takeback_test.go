@@ -31,6 +31,7 @@ func TestCannotStart(t *testing.T) {
 	pull.Containers[0].Image = "spillway.dev/lab/none:v1"
 	mount.Volumes = []corev1.Volume{{Name: "store", VolumeSource: corev1.VolumeSource{CSI: &corev1.CSIVolumeSource{Driver: "store.example"}}}}
 	mount.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "store", MountPath: "/store"}}
+
 	s.eventually(shortTimeout, "the policy steers pods", func(ctx context.Context) error {
 		pod, err := s.Home.CoreV1().Pods(s.ns).Create(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "probe"}, Spec: pull},
 			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
@@ -39,9 +40,11 @@ func TestCannotStart(t *testing.T) {
 		}
 		return err
 	})
+
 	// The guard can admit the namespace later than the webhook, and a preference would not wait for it.
 	s.cordon(s.Node, true)
 	defer s.cordon(s.Node, false)
+
 	jobs := map[string]corev1.PodSpec{"pull": pull, "mount": mount}
 	for name, spec := range jobs {
 		spec.RestartPolicy = corev1.RestartPolicyNever
@@ -53,6 +56,7 @@ func TestCannotStart(t *testing.T) {
 		}}, metav1.CreateOptions{})
 		s.check(err)
 	}
+
 	s.eventually(shortTimeout, "the pods are bound to the virtual node", func(ctx context.Context) error {
 		pods, err := s.Home.CoreV1().Pods(s.ns).List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + framework.VirtualNode})
 		if err == nil && len(pods.Items) != len(jobs) {
@@ -60,6 +64,7 @@ func TestCannotStart(t *testing.T) {
 		}
 		return err
 	})
+
 	s.cordon(s.Node, false)
 	for name := range jobs {
 		s.eventually(longTimeout, "the pod of "+name+" is taken back, and its Job counts no failure", func(ctx context.Context) error {
@@ -81,6 +86,7 @@ func (s *scenario) checkTakenBack(ctx context.Context, name string) error {
 	if !slices.ContainsFunc(events.Items, func(e corev1.Event) bool { return strings.HasPrefix(e.InvolvedObject.Name, name) }) {
 		return errors.New("there is no Event TakenBack")
 	}
+
 	if len(pods.Items) != 1 || pods.Items[0].Spec.NodeName == "" || strings.HasPrefix(pods.Items[0].Spec.NodeName, "spillway-") {
 		return fmt.Errorf("there are %d pods, or its pod is not at home", len(pods.Items))
 	}

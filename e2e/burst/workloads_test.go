@@ -36,6 +36,7 @@ func server(drain time.Duration) corev1.PodSpec {
 			HTTPGet: &corev1.HTTPGetAction{Path: "/healthz", Port: intstr.FromInt32(port)},
 		}},
 	}
+
 	grace := int64(2)
 	if drain > 0 {
 		c.Lifecycle = &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: int64(drain.Seconds())}}}

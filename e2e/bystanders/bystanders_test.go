@@ -63,20 +63,24 @@ func TestBystanders(t *testing.T) {
 		}
 		return c.settle(ctx, "0 first", 2*stallTimeout)
 	})
+
 	for _, peer := range f.peers() {
 		// `spillway peer` recommends this label for clusters whose Services use topology hints.
 		f.spillway(t, "peer", "--context", consumerName, "--remote-context", peer, "--node-labels",
 			"node-role.kubernetes.io/master=", "--timeout", timeout.String())
 	}
+
 	if err := f.lab.Cluster(consumerName).Apply(ctx, tenantWorkloads); err != nil {
 		t.Fatal(err)
 	}
+
 	f.runOperations(t, "1 with peers")
 	for _, peer := range f.peers() {
 		if err := f.lab.Cluster(peer).Link().Cut(lab.Blackhole); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	f.forEachCluster(t, func(c *cluster) error { return c.killNode(ctx, "2 without peers", c.Name()+"-b-1") })
 	f.compare(t)
 }
@@ -102,6 +106,7 @@ func (f *fixture) runOperations(t *testing.T, stage string) {
 		}
 		return c.settle(ctx, stage+", rolled out", stallTimeout)
 	})
+
 	f.forEachCluster(t, func(c *cluster) error {
 		if err := c.scale(ctx, "shop", "search", 12); err != nil {
 			return err
@@ -115,6 +120,7 @@ func (f *fixture) runOperations(t *testing.T, stage string) {
 		if err := c.scale(ctx, "shop", "search", 9); err != nil {
 			return err
 		}
+
 		if err := c.drain(ctx, stage+", drained", c.Name()+"-a-1"); err != nil {
 			return err
 		}
@@ -134,6 +140,7 @@ func (f *fixture) forEachCluster(t *testing.T, fn func(*cluster) error) {
 			return nil
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
@@ -175,9 +182,11 @@ func newFixture(t testing.TB, clusters ...lab.ClusterOptions) *fixture {
 			t.Error(err)
 		}
 	})
+
 	if err := f.lab.StartSpillway(ctx, lab.SpillwayOptions{Binary: filepath.Join(f.bin, lab.Spillwayd)}); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range f.lab.Clusters()[:min(3, len(clusters))] {
 		side, err := framework.NewClusterClients(ctx, c, "bystanders")
 		if err != nil {
@@ -188,6 +197,7 @@ func newFixture(t testing.TB, clusters ...lab.ClusterOptions) *fixture {
 		}
 		f.clusters = append(f.clusters, &cluster{ClusterClients: side, observed: map[string]string{}})
 	}
+
 	return f
 }
 

@@ -49,15 +49,18 @@ func (c *cluster) workloadStates(ctx context.Context) (map[string]string, error)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, d := range deployments.Items {
 			s := d.Status
 			out[ns+"/"+d.Name] = replicaState(*d.Spec.Replicas, s.UpdatedReplicas, s.ReadyReplicas, s.Replicas,
 				s.ObservedGeneration == d.Generation)
 		}
+
 		sets, err := apps.StatefulSets(ns).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return nil, err
 		}
+
 		for _, s := range sets.Items {
 			updated := s.Status.UpdatedReplicas
 			if s.Status.CurrentRevision == s.Status.UpdateRevision {
@@ -66,14 +69,17 @@ func (c *cluster) workloadStates(ctx context.Context) (map[string]string, error)
 			out[ns+"/"+s.Name] = replicaState(*s.Spec.Replicas, updated, s.Status.ReadyReplicas, s.Status.Replicas,
 				s.Status.ObservedGeneration == s.Generation)
 		}
+
 		daemons, err := apps.DaemonSets(ns).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return nil, err
 		}
+
 		for _, d := range daemons.Items {
 			out[ns+"/"+d.Name] = c.daemonSetState(&d)
 		}
 	}
+
 	return out, nil
 }
 
@@ -114,6 +120,7 @@ func (c *cluster) settle(ctx context.Context, step string, stallAfter time.Durat
 			states = current
 			changed = time.Now()
 		}
+
 		for _, outcome := range states {
 			if outcome != "ready" && time.Since(changed) < stallAfter {
 				return errNotSettled
@@ -124,6 +131,7 @@ func (c *cluster) settle(ctx context.Context, step string, stallAfter time.Durat
 	if err != nil && !errors.Is(err, errNotSettled) {
 		return err
 	}
+
 	for name, outcome := range states {
 		c.observed[step+": "+name] = outcome
 	}
@@ -139,6 +147,7 @@ func (c *cluster) recordDisruptions(ctx context.Context, step string) error {
 		if err != nil {
 			return err
 		}
+
 		for _, p := range pods.Items {
 			for _, s := range p.Status.ContainerStatuses {
 				if s.RestartCount > 0 {
@@ -146,10 +155,12 @@ func (c *cluster) recordDisruptions(ctx context.Context, step string) error {
 				}
 			}
 		}
+
 		events, err := c.Kube.CoreV1().Events(ns).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
 		}
+
 		for _, e := range events.Items {
 			if slices.Contains([]string{"Preempted", "Evicted", "TaintManagerEviction"}, e.Reason) {
 				workload, _, _ := strings.Cut(e.InvolvedObject.Name, "-")
@@ -157,6 +168,7 @@ func (c *cluster) recordDisruptions(ctx context.Context, step string) error {
 			}
 		}
 	}
+
 	c.observed[step+": restarted"] = strings.Join(slices.Sorted(maps.Keys(restarted)), ", ")
 	c.observed[step+": evicted"] = strings.Join(slices.Sorted(maps.Keys(evicted)), ", ")
 	return nil
@@ -173,6 +185,7 @@ func (c *cluster) recordHints(ctx context.Context, step string) error {
 		if err != nil {
 			return err
 		}
+
 		with := 0
 		without := 0
 		for _, s := range slices.Items {
@@ -184,6 +197,7 @@ func (c *cluster) recordHints(ctx context.Context, step string) error {
 				}
 			}
 		}
+
 		hinted = "all"
 		if without > 0 || with == 0 {
 			hinted = "not all"
@@ -194,6 +208,7 @@ func (c *cluster) recordHints(ctx context.Context, step string) error {
 	if err != nil && !errors.Is(err, errNotSettled) {
 		return err
 	}
+
 	c.observed[step+": endpoints of search with hints"] = hinted
 	return nil
 }
@@ -205,6 +220,7 @@ func (c *cluster) rollOut(ctx context.Context, revision string) error {
 	if err != nil {
 		return err
 	}
+
 	apps := c.Kube.AppsV1()
 	for _, name := range slices.Sorted(maps.Keys(states)) {
 		ns, name, _ := strings.Cut(name, "/")
@@ -217,6 +233,7 @@ func (c *cluster) rollOut(ctx context.Context, revision string) error {
 		}
 		err = errors.Join(err, patchErr)
 	}
+
 	return err
 }
 
@@ -232,6 +249,7 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 	if err := c.cordon(ctx, node, true); err != nil {
 		return err
 	}
+
 	outcome := "drained"
 	before := 0
 	changed := time.Now()
@@ -240,6 +258,7 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 		if err != nil {
 			return err
 		}
+
 		var remaining []string
 		for _, p := range pods.Items {
 			owner := metav1.GetControllerOf(&p)
@@ -250,6 +269,7 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 			case owner.Kind == "DaemonSet":
 				continue
 			}
+
 			remaining = append(remaining, p.Namespace+"/"+p.Name)
 			err := c.Kube.PolicyV1().Evictions(p.Namespace).Evict(ctx,
 				&policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Name: p.Name, Namespace: p.Namespace}})
@@ -257,6 +277,7 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 				return err
 			}
 		}
+
 		if len(remaining) != before {
 			before = len(remaining)
 			changed = time.Now()
@@ -267,12 +288,14 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 		if len(remaining) > 0 {
 			outcome = "never drained"
 		}
+
 		return nil
 	})
 	if errors.Is(err, errNotSettled) {
 		outcome = "never drained"
 		err = nil
 	}
+
 	c.observed[step+": a node"] = outcome
 	return errors.Join(err, c.cordon(ctx, node, false))
 }
@@ -289,18 +312,21 @@ func (c *cluster) killNode(ctx context.Context, step, node string) error {
 	if err := c.Kill(ctx, node); err != nil {
 		return err
 	}
+
 	outcome := "replaced"
 	err := framework.PollUntil(ctx, timeout, func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{LabelSelector: "app in (search, dns)"})
 		if err != nil {
 			return err
 		}
+
 		elsewhere := 0
 		for _, p := range pods.Items {
 			if p.DeletionTimestamp == nil && p.Spec.NodeName != node && isReady(&p) {
 				elsewhere++
 			}
 		}
+
 		if elsewhere < wantOnOtherNodes {
 			return fmt.Errorf("%w: %d pods run on other nodes", errNotSettled, elsewhere)
 		}
@@ -310,6 +336,7 @@ func (c *cluster) killNode(ctx context.Context, step, node string) error {
 		outcome = "not replaced"
 		err = nil
 	}
+
 	c.observed[step+": the pods of a dead node"] = outcome
 	return errors.Join(err, c.Restart(ctx, node))
 }

@@ -31,6 +31,7 @@ func (f *fixture) peerWithDeniedGuard(t *testing.T) {
 	if err := home.Apply(t.Context(), registryPolicy); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, stallTimeout, "the policy is enforced", func(ctx context.Context) error {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "probe"},
 			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}}
@@ -40,6 +41,7 @@ func (f *fixture) peerWithDeniedGuard(t *testing.T) {
 		}
 		return nil
 	})
+
 	out := f.spillway(t, "peer", "--context", consumerName, "--remote-context", providerName, "--timeout", timeout.String())
 	if !strings.Contains(out, denial) || !strings.Contains(out, v1alpha1.LabelGuard) {
 		t.Errorf("peer does not report the denial and what to exempt:\n%s", out)
@@ -48,6 +50,7 @@ func (f *fixture) peerWithDeniedGuard(t *testing.T) {
 		metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	home.awaitGuard(t, corev1.LabelInstanceTypeStable)
 	framework.Eventually(t, stallTimeout, "the condition is removed", func(ctx context.Context) error {
 		p, err := home.Peerings.Get(ctx, providerName, metav1.GetOptions{})
@@ -67,10 +70,12 @@ func (f *fixture) upgradeGuards(t *testing.T) {
 	if errors.Is(err, lab.ErrNoHistory) {
 		t.Skip(err)
 	}
+
 	kubeconfig, kubeconfigErr := home.SpillwaydKubeconfig(ctx)
 	if err := errors.Join(err, kubeconfigErr, home.Component(lab.Spillwayd).Stop(ctx)); err != nil {
 		t.Fatal(err)
 	}
+
 	previous, err := f.lab.Start(ctx, lab.Process{
 		Name: "previous-spillwayd", Path: filepath.Join(folder, lab.Spillwayd),
 		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", consumerName},
@@ -78,6 +83,7 @@ func (f *fixture) upgradeGuards(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	home.awaitGuard(t, v1alpha1.LabelPeer)
 	if err := errors.Join(previous.Stop(ctx), home.Restart(ctx, lab.Spillwayd)); err != nil {
 		t.Fatal(err)
@@ -93,10 +99,12 @@ func (c *cluster) awaitGuard(t *testing.T, key string) {
 		if err != nil {
 			return err
 		}
+
 		var keys []string
 		for _, guard := range guards.Items {
 			keys = append(keys, guard.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey)
 		}
+
 		if !slices.Equal(keys, []string{key}) {
 			return fmt.Errorf("the guards have the keys %v", keys)
 		}

@@ -111,6 +111,7 @@ func (c *cluster) awaitPlacement(ctx context.Context, want ...string) (got map[s
 		log, _ := os.ReadFile(c.Component(lab.Karpenter).Log())
 		err = fmt.Errorf("%w\nKarpenter's log ends with:\n%s", err, log[max(0, len(log)-4000):])
 	}
+
 	return got, err
 }
 
@@ -120,15 +121,18 @@ func (c *cluster) placement(ctx context.Context) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	pods, err := c.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: "app"})
 	if err != nil {
 		return nil, err
 	}
+
 	apps := map[string][]string{}
 	out := map[string]string{}
 	for _, pod := range pods.Items {
 		apps[pod.Spec.NodeName] = append(apps[pod.Spec.NodeName], pod.Labels["app"])
 	}
+
 	for _, node := range nodes.Items {
 		kind := "static"
 		managed := node.Labels["karpenter.sh/nodepool"] != ""
@@ -141,9 +145,11 @@ func (c *cluster) placement(ctx context.Context) (map[string]string, error) {
 		case peer:
 			kind = "virtual"
 		}
+
 		if kind != "virtual" || len(apps[node.Name]) > 0 {
 			out[node.Name] = kind + ": " + strings.Join(apps[node.Name], " ")
 		}
 	}
+
 	return out, nil
 }

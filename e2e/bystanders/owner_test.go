@@ -39,10 +39,12 @@ func TestOwnerComesFirst(t *testing.T) {
 		if err != nil {
 			return err
 		}
+
 		found := false
 		for _, e := range events.Items {
 			found = found || strings.Contains(e.Message, "spillway-"+providerName)
 		}
+
 		if !found {
 			return errors.Join(readyErr, fmt.Errorf("none of %d Events says that %s has preempted a pod", len(events.Items), providerName))
 		}
@@ -59,6 +61,7 @@ func preempt(t testing.TB) (home *cluster, took time.Duration) {
 	cloud := f.clusters[1]
 	f.spillway(t, "peer", "--context", consumerName, "--remote-context", providerName, "--share-max-grace",
 		maxGrace.String(), "--timeout", timeout.String())
+
 	homeNode := consumerName + "-node-1"
 	if err := home.cordon(ctx, homeNode, true); err != nil {
 		t.Fatal(err)
@@ -66,6 +69,7 @@ func preempt(t testing.TB) (home *cluster, took time.Duration) {
 	if err := home.Apply(ctx, preemptedWorkload); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, timeout, "pods of home fill the provider", home.checkReady("travel", "app=visitors", 7))
 	if err := home.cordon(ctx, homeNode, false); err != nil {
 		t.Fatal(err)
@@ -89,12 +93,14 @@ func (c *cluster) checkReady(namespace, selector string, want int) func(context.
 		if err != nil {
 			return err
 		}
+
 		var lines []string
 		numReady := 0
 		for _, p := range pods.Items {
 			if p.DeletionTimestamp == nil && isReady(&p) {
 				numReady++
 			}
+
 			lines = append(lines, fmt.Sprintf("%s on %q since %s: %s, terminating %t", p.Name, p.Spec.NodeName,
 				p.CreationTimestamp.Format(time.TimeOnly), p.Status.Phase, p.DeletionTimestamp != nil))
 			for _, c := range p.Status.Conditions {
@@ -104,6 +110,7 @@ func (c *cluster) checkReady(namespace, selector string, want int) func(context.
 				}
 			}
 		}
+
 		if numReady != want || len(pods.Items) != want {
 			return fmt.Errorf("%d of %d pods are Ready:\n%s", numReady, want, strings.Join(lines, "\n"))
 		}

@@ -72,10 +72,12 @@ func TestCostTotals(t *testing.T) {
 	if _, err := request(t.Context(), server+"/api/v1/write", snappyLiteral(recordHistory(t))); err != nil {
 		t.Fatal(err)
 	}
+
 	bin, err := lab.BuildSpillway(t.Context(), os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const all = "burst,cloud,,4,0,0,4,USD,\nml,cloud,,0,0,1,unknown,,gpu\nshop,cloud,,17,0,0,17,USD,\nunscraped,cloud,,2,0,0,2,USD,\n"
 	for name, row := range map[string]struct{ from, to, args, want, warning string }{
 		"the chart's ServiceMonitor": {"00:01", "03:00", "--selector cluster=renamed", all, ""},
@@ -96,10 +98,12 @@ func TestCostTotals(t *testing.T) {
 				"--prometheus", server, "--from", "2000-01-01T"+row.from+":00Z", "--to", "2000-01-01T"+row.to+":00Z")...)
 			var stderr strings.Builder
 			cmd.Stderr = &stderr
+
 			out, err := cmd.Output()
 			if err != nil || !strings.Contains(stderr.String(), row.warning) || (row.warning == "" && stderr.Len() > 0) {
 				t.Errorf("got %v and %q, want the warning %q", err, &stderr, row.warning)
 			}
+
 			_, rows, _ := strings.Cut(string(out), "\n")
 			if diff := cmp.Diff(row.want, rows); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
@@ -117,6 +121,7 @@ func checkPanels(t *testing.T, server string) {
 			Targets []struct{ Expr string }
 		}
 	}
+
 	text, err := fs.ReadFile(charts.Spillway(), "files/dashboard.json")
 	if err == nil {
 		err = json.Unmarshal(text, &dashboard)
@@ -124,16 +129,19 @@ func checkPanels(t *testing.T, server string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := map[string]string{
 		"Cost per hour by peer":      "[{map[currency:USD peer:cloud] [9.466908e+08 6]}]",
 		"Cost per hour by namespace": "[{map[currency:USD namespace:shop] [9.466908e+08 6]}]",
 		"Requests without a price":   "[{map[peer:cloud resource:gpu] [9.466908e+08 2]}]",
 	}
+
 	got := map[string]string{}
 	for _, panel := range dashboard.Panels {
 		if want[panel.Title] == "" {
 			continue
 		}
+
 		query := strings.Replace(panel.Targets[0].Expr, `peer=~"$peer"`, `cluster="renamed"`, 1)
 		body, err := request(t.Context(), server+"/api/v1/query?time=2000-01-01T01:40:00Z&query="+url.QueryEscape(query), nil)
 		var response struct {
@@ -147,6 +155,7 @@ func checkPanels(t *testing.T, server string) {
 		}
 		got[panel.Title] = fmt.Sprint(response.Data.Result)
 	}
+
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
@@ -158,10 +167,12 @@ func startPrometheus(t *testing.T) string {
 	if err != nil {
 		t.Skip("prometheus is not in PATH")
 	}
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address := listener.Addr().String()
 	_ = listener.Close()
 	server := "http://" + address + "/prometheus"
@@ -173,6 +184,7 @@ func startPrometheus(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed with the test's context
+
 	framework.Eventually(t, time.Minute, "Prometheus is ready", func(ctx context.Context) error {
 		_, err := request(ctx, server+"/-/ready", nil)
 		return err
@@ -186,15 +198,18 @@ func request(ctx context.Context, address string, body []byte) ([]byte, error) {
 	if body != nil {
 		method = http.MethodPost
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
+
 	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	text, err := io.ReadAll(response.Body)
 	if response.StatusCode >= http.StatusMultipleChoices {
 		return nil, fmt.Errorf("%s %s: %s: %s", method, address, response.Status, text)

@@ -50,10 +50,12 @@ func (h *history) lead(instance string) {
 	m.OnPeeringChange(nil, &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud", UID: "cloud"},
 		Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{Prices: &v1alpha1.Prices{Currency: "USD", CPUHour: "1"}}}})
 	m.SetPools("cloud", map[string]string{"node": ""})
+
 	changed, synced := m.WatchPods("cloud", "node")
 	for _, pod := range h.pods {
 		changed(nil, pod)
 	}
+
 	synced()
 	ctx, cancel := context.WithCancel(h.Context())
 	var wg sync.WaitGroup
@@ -99,20 +101,24 @@ func (h *history) scrape() {
 	if err != nil {
 		h.Fatal(err)
 	}
+
 	for _, family := range families {
 		if !strings.HasPrefix(family.GetName(), "spillway_") {
 			continue
 		}
+
 		for _, m := range family.Metric {
 			labels := map[string]string{"__name__": family.GetName(), "instance": h.instance}
 			for _, label := range m.Label {
 				labels[label.GetName()] = label.GetValue()
 			}
+
 			value := m.GetCounter().GetValue() + m.GetGauge().GetValue()
 			h.record("honored", labels, value)
 			if h.nextScrape >= time.Hour && h.nextScrape <= 2*time.Hour {
 				h.record("late", labels, value)
 			}
+
 			labels["exported_namespace"] = labels["namespace"]
 			labels["namespace"] = v1alpha1.SystemNamespace
 			h.record("renamed", labels, value)
@@ -126,12 +132,14 @@ func (h *history) record(cluster string, labels map[string]string, value float64
 		return protowire.AppendBytes(protowire.AppendTag(message, number, protowire.BytesType), content)
 	}
 	labels["cluster"] = cluster
+
 	var series []byte
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
 		if labels[name] != "" {
 			series = appendField(series, 1, appendField(appendField(nil, 1, []byte(name)), 2, []byte(labels[name])))
 		}
 	}
+
 	sample := protowire.AppendFixed64(protowire.AppendTag(nil, 1, protowire.Fixed64Type), math.Float64bits(value))
 	sample = protowire.AppendVarint(protowire.AppendTag(sample, 2, protowire.VarintType), uint64(time.Now().UnixMilli()))
 	h.samples = appendField(h.samples, 1, appendField(series, 2, sample))

@@ -75,11 +75,13 @@ func (s *scenario) populate() {
 		s.must(s.Apply(s.ctx, Home, Namespace(benchNamespace(i)),
 			fmt.Sprintf("{apiVersion: v1, kind: ServiceAccount, metadata: {namespace: %s, name: default}}", benchNamespace(i))))
 	}
+
 	var g errgroup.Group
 	g.SetLimit(8)
 	for i := range benchPods {
 		g.Go(func() error { return s.createPod(i) })
 	}
+
 	s.must(g.Wait())
 	s.must(framework.PollUntil(s.ctx, 5*Timeout, s.checkNonePending))
 	_, err := home.InstallSpillway(s.ctx)
@@ -105,6 +107,7 @@ func (s *scenario) createPod(i int) error {
 		namespace = benchNamespace(i / 10)
 		owner = fmt.Sprint("small-", i/10)
 	}
+
 	home := s.Clusters[Home]
 	_, err := home.Kube.CoreV1().Pods(namespace).Create(s.ctx, &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(owner, "-", i), Labels: map[string]string{"app": owner},
@@ -151,12 +154,14 @@ func (s *scenario) mainThreadMillis() float64 {
 			Value float64
 		}
 	}
+
 	s.must(s.browser.DevTools(s.ctx, "Performance.getMetrics", nil, &result))
 	for _, m := range result.Metrics {
 		if m.Name == "TaskDuration" {
 			return 1000 * m.Value
 		}
 	}
+
 	s.Fatal("Chromium reports no TaskDuration")
 	return 0
 }

@@ -57,6 +57,7 @@ func chromiumArgs(dir string) []string {
 		"--disable-breakpad", "--disable-extensions", "--disable-features=MediaRouter,OptimizationHints",
 		"--disable-gpu", "--disable-lcd-text", "--hide-scrollbars", "--lang=en-US", "--window-size=1440,1000",
 	}
+
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox") // Chromium does not start as root otherwise
 	}
@@ -69,23 +70,28 @@ func (b *Testbed) StartBrowser(ctx context.Context, logs ...string) (*Browser, e
 	if err != nil {
 		return nil, err
 	}
+
 	dir := filepath.Join(b.Lab.Dir(), "chromium")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
+
 	driver, err := b.Lab.Start(ctx, lab.Process{Name: "chromedriver", Path: "chromedriver", Args: []string{"--port=0"},
 		Env: []string{"HOME=" + dir, "XDG_CONFIG_HOME=" + dir, "XDG_CACHE_HOME=" + dir}})
 	if err != nil {
 		return nil, err
 	}
+
 	port, err := waitForOutput(ctx, driver, regexp.MustCompile(`successfully on port (\d+)\.`))
 	if err != nil {
 		return nil, err
 	}
+
 	levels := map[string]string{}
 	for _, log := range logs {
 		levels[log] = "ALL"
 	}
+
 	browser := &Browser{session: "http://127.0.0.1:" + port + "/session"}
 	var created struct{ SessionID string }
 	err = browser.call(ctx, http.MethodPost, "", object{"capabilities": object{"alwaysMatch": object{
@@ -96,6 +102,7 @@ func (b *Testbed) StartBrowser(ctx context.Context, logs ...string) (*Browser, e
 	if err != nil {
 		return nil, fmt.Errorf("start Chromium: %w", err)
 	}
+
 	browser.session += "/" + created.SessionID
 	return browser, nil
 }
@@ -109,15 +116,18 @@ func (b *Browser) call(ctx context.Context, method, path string, params object, 
 	if err != nil {
 		return err
 	}
+
 	request, err := http.NewRequestWithContext(ctx, method, b.session+path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
+
 	var reply struct{ Value json.RawMessage }
 	if err := json.NewDecoder(response.Body).Decode(&reply); err != nil {
 		return fmt.Errorf("read the response to %s: %w", path, err)
@@ -130,6 +140,7 @@ func (b *Browser) call(ctx context.Context, method, path string, params object, 
 	if result == nil {
 		return nil
 	}
+
 	return json.Unmarshal(reply.Value, result)
 }
 

@@ -31,6 +31,7 @@ metadata: {namespace: shop, name: %s}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: %[1]s}
 subjects: [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: shop-owners}]`, role)))
 	}
+
 	for command, row := range map[string]struct {
 		fails bool
 		want  []string
@@ -51,6 +52,7 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: shop-owners}
 					return fmt.Errorf("want %q, and failure: %t; got %s\n%w", part, row.fails, out, err)
 				}
 			}
+
 			if strings.Contains(text, "ledger") {
 				return fmt.Errorf("it shows another namespace: %s", out)
 			}
@@ -92,6 +94,7 @@ metadata: {namespace: default, name: patched}
 spec:
   podSelector: {matchLabels: {app: none}}
   peers: [{name: cloud, patch: {env: {PASSWORD: PLANTED-6}}}]`, "PLANTED", planted)))
+
 		list, err := s.Clusters[cluster].Kube.CoreV1().Secrets(metav1.NamespaceAll).List(s.ctx, metav1.ListOptions{})
 		s.must(err)
 		for _, secret := range list.Items {
@@ -102,12 +105,14 @@ spec:
 			}
 		}
 	}
+
 	file := filepath.Join(s.TempDir(), "bundle.tar.gz")
 	_, failure := s.Spillway(s.ctx, "doctor", "--remote-context", Cloud, "--bundle", file) // a check may fail
 	data, err := os.ReadFile(file)
 	if err != nil {
 		s.Fatal(err, failure)
 	}
+
 	r, err := gzip.NewReader(bytes.NewReader(data))
 	s.must(err)
 	data, err = io.ReadAll(r)
@@ -115,11 +120,13 @@ spec:
 	if len(secrets) == 0 {
 		s.Error("the clusters have no credential to search for")
 	}
+
 	for _, secret := range append(secrets, planted) {
 		if i := bytes.Index(data, []byte(secret)); i >= 0 {
 			s.Errorf("the bundle has a secret: %s", data[max(0, i-200):i+len(secret)])
 		}
 	}
+
 	for _, part := range []string{"doctor.yaml", "local/versions.yaml", "remote/peerings.yaml", "kind: Migration", "name: patched", "name: PASSWORD", "quoted: REDACTED"} {
 		if !bytes.Contains(data, []byte(part)) {
 			s.Errorf("the bundle lacks %q", part)

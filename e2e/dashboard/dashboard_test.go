@@ -38,11 +38,13 @@ func newScenario(t testing.TB, logs []string, clusters ...lab.ClusterOptions) *s
 	if err := MissingPrerequisites(); err != nil {
 		t.Skip(err)
 	}
+
 	s := &scenario{TB: t, ctx: context.WithoutCancel(t.Context())}
 	var err error
 	s.Testbed, err = Start(s.ctx, lab.Options{Clusters: clusters})
 	s.must(err)
 	t.Cleanup(func() { s.must(s.Lab.Down(s.ctx)) })
+
 	s.browser, err = s.StartBrowser(s.ctx, logs...)
 	s.must(err)
 	t.Cleanup(func() {
@@ -112,6 +114,7 @@ func TestDashboard(t *testing.T) {
 	s.must(s.StartSpillway(s.ctx, lab.SpillwayOptions{Services: true}))
 	s.open("dashboard", s.Lab.Kubeconfig())
 	s.must(s.browser.Run(s.ctx, nil, "window.marker = true"))
+
 	for _, step := range []struct {
 		name string
 		run  func(*scenario)
@@ -274,6 +277,7 @@ func (s *scenario) testExplain() {
 	)
 	pod, err := s.CrashPod(s.ctx, "api", status, event)
 	s.must(err)
+
 	framework.Eventually(s, Timeout, "both messages reach home", func(ctx context.Context) error {
 		out, _ := s.Spillway(ctx, "explain", "pod/"+pod, "-n", "shop") // it fails because the pod does
 		if !strings.Contains(string(out), status) || !strings.Contains(string(out), event) {
@@ -281,6 +285,7 @@ func (s *scenario) testExplain() {
 		}
 		return nil
 	})
+
 	s.must(s.browser.Explain(s.ctx, "shop/Deployment/api", pod))
 	s.expect("#explanation", status, event)
 	s.expectTrue(`document.querySelector(".injected") === null && window.injected === undefined`)
@@ -299,22 +304,26 @@ func (s *scenario) testLostPeer() {
 				Troubles []struct{ Message, Action string }
 			}
 		}
+
 		if err := json.Unmarshal(out, &status); err != nil {
 			return err
 		}
 		if len(status.Peerings) != 1 || len(status.Peerings[0].Troubles) == 0 || status.Peerings[0].Troubles[0].Action == "" {
 			return fmt.Errorf("spillway status has no advice: %s", out)
 		}
+
 		// the page shows `x` as code
 		trouble := status.Peerings[0].Troubles[0]
 		plain := strings.NewReplacer("`", "")
 		return s.browser.Check(ctx, errorProblem, plain.Replace(trouble.Message), plain.Replace(trouble.Action))
 	})
+
 	s.expect(cloudPeer, "2 pods of ours, status unknown")
 	s.expect(WorkloadRow("shop/Deployment/api"), "0/2", "2 unknown")
 	if out, _ := s.Spillway(s.ctx, "status"); !strings.Contains(string(out), "2 unknown") {
 		s.Errorf("spillway status counts the pods of the lost peer:\n%s", out)
 	}
+
 	s.must(link.Restore())
 	s.expect(cloudPeer + `[data-ready="True"]`)
 	s.expectNone(errorProblem)
@@ -343,6 +352,7 @@ func (s *scenario) expectQuietConsole(allowed func(LogEntry) bool) {
 				s.Errorf("the console has: %+v", e)
 			}
 		}
+
 		return err
 	})
 }
@@ -354,6 +364,7 @@ func (s *scenario) expectOneOrigin() {
 	s.must(err)
 	origin, err := url.Parse(s.server.URL)
 	s.must(err)
+
 	subscribed := false
 	for _, e := range entries {
 		var event struct {
@@ -365,6 +376,7 @@ func (s *scenario) expectOneOrigin() {
 				}
 			}
 		}
+
 		s.must(json.Unmarshal([]byte(e.Message), &event))
 		params := event.Message.Params
 		if event.Message.Method != "Network.requestWillBeSent" || !strings.HasPrefix(params.DocumentURL, s.server.URL) {
@@ -375,6 +387,7 @@ func (s *scenario) expectOneOrigin() {
 		}
 		subscribed = subscribed || params.Request.URL == s.server.URL+"api/events"
 	}
+
 	if !subscribed {
 		s.Error("the browser has not recorded the request for api/events")
 	}

@@ -49,6 +49,7 @@ func (b *Browser) Activate(ctx context.Context, selector string) error {
 	if err := b.WaitFor(ctx, selector); err != nil {
 		return err
 	}
+
 	for range maxTabs {
 		var focused bool
 		if err := b.Run(ctx, &focused, "return document.activeElement.matches(arguments[0])", selector); err != nil {
@@ -61,6 +62,7 @@ func (b *Browser) Activate(ctx context.Context, selector string) error {
 			return err
 		}
 	}
+
 	return fmt.Errorf("%s does not have the focus after %d presses of Tab", selector, maxTabs)
 }
 

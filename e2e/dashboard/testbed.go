@@ -46,10 +46,12 @@ func Start(ctx context.Context, o lab.Options) (*Testbed, error) {
 	if b.programs, err = lab.BuildSpillway(ctx, os.Stderr); err != nil {
 		return nil, err
 	}
+
 	o.Progress = os.Stderr
 	if b.Lab, err = lab.Up(ctx, o); err != nil {
 		return nil, err
 	}
+
 	for _, c := range b.Lab.Clusters() {
 		if b.Clusters[c.Name()], err = framework.NewClusterClients(ctx, c, "dashboard-test"); err != nil {
 			return nil, errors.Join(err, b.Lab.Down(context.WithoutCancel(ctx)))
@@ -68,6 +70,7 @@ func (b *Testbed) StartSpillway(ctx context.Context, o lab.SpillwayOptions) erro
 	if err := b.Lab.StartSpillway(ctx, o); err != nil {
 		return err
 	}
+
 	for _, c := range b.Clusters {
 		if err := framework.WaitForLeader(ctx, c.Kube); err != nil {
 			return err
@@ -120,6 +123,7 @@ func waitForOutput(ctx context.Context, p *lab.Proc, pattern *regexp.Regexp) (st
 	if err != nil {
 		return "", err
 	}
+
 	return match[1], nil
 }
 
@@ -160,22 +164,26 @@ func (b *Testbed) CrashPod(ctx context.Context, app, statusMessage, eventMessage
 		if len(list.Items) == 0 {
 			return fmt.Errorf("no twin of %s is running", app)
 		}
+
 		twin = &list.Items[0]
 		status := &twin.Status.ContainerStatuses[0]
 		status.Ready = false
 		status.RestartCount = 5
 		status.State = corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: statusMessage}}
+
 		for i, c := range twin.Status.Conditions {
 			if c.Type == corev1.PodReady || c.Type == corev1.ContainersReady {
 				twin.Status.Conditions[i].Status = corev1.ConditionFalse
 			}
 		}
+
 		_, err = core.Pods(twin.Namespace).UpdateStatus(ctx, twin, metav1.UpdateOptions{})
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
+
 	_, err = core.Events(twin.Namespace).Create(ctx, &corev1.Event{
 		ObjectMeta:     metav1.ObjectMeta{GenerateName: twin.Name + "."},
 		InvolvedObject: corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: twin.Namespace, Name: twin.Name, UID: twin.UID},

@@ -27,6 +27,7 @@ func (d *demo) startBackgroundBuild(ctx context.Context, names []string) *backgr
 	if len(names) == 0 {
 		return nil
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	b := &backgroundBuild{stop: stop, done: make(chan struct{})}
 	build := d.labBuild(ctx, names, b.handleLine)
@@ -55,8 +56,10 @@ func (b *backgroundBuild) takeProgress() string {
 	if b == nil {
 		return ""
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	last := b.last
 	b.last = ""
 	if last == "" {
@@ -70,6 +73,7 @@ func (b *backgroundBuild) wait(ctx context.Context, report func(string)) error {
 	if b == nil {
 		return nil
 	}
+
 	select {
 	case <-b.done:
 	default:
@@ -82,6 +86,7 @@ func (b *backgroundBuild) wait(ctx context.Context, report func(string)) error {
 		b.mu.Unlock()
 		b.raisePriority()
 	}
+
 	select {
 	case <-b.done:
 	case <-ctx.Done():

@@ -42,10 +42,12 @@ func (d *demo) build(ctx context.Context, realNodes bool) error {
 			return err
 		}
 	}
+
 	need := unbuiltBinaries(ctx, append(lab.BinaryNames(realNodes), kubectl))
 	if err := d.precompile(ctx, need, report); err != nil {
 		return err
 	}
+
 	// Only linking remains, which uses about half of the CPUs, so run both builds in parallel.
 	var spillwayErr, labErr error
 	var link sync.WaitGroup
@@ -53,10 +55,12 @@ func (d *demo) build(ctx context.Context, realNodes bool) error {
 	if len(need) > 0 {
 		labErr = d.labBuild(ctx, need, func(line string) { report(trimEstimate(line)) }).Run()
 	}
+
 	link.Wait()
 	if err := errors.Join(spillwayErr, labErr); err != nil {
 		return fmt.Errorf("build the cluster binaries: %w", err)
 	}
+
 	var err error
 	d.kubectl, err = lab.Binary(ctx, kubectl, nil)
 	return err
@@ -80,14 +84,17 @@ func (d *demo) precompile(ctx context.Context, names []string, report func(strin
 	if len(names) == 0 || useDownloads() {
 		return nil
 	}
+
 	module := filepath.Join(d.root, "e2e", "lab", "binaries")
 	list := exec.CommandContext(ctx, "go", "list", "-e", "-f", "{{.ImportPath}}", "tool")
 	list.Dir = module
 	list.Env = compile.Environment()
+
 	tools, err := list.Output()
 	if err != nil {
 		return fmt.Errorf("list the programs of the lab: %w", err)
 	}
+
 	packages := selectPackages(strings.Fields(string(tools)), names)
 	if len(packages) == 0 { // not built from this module
 		return nil

@@ -111,6 +111,7 @@ func (d *demo) burst(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	image, pull := d.appImage()
 	night := fmt.Sprintf(nightManifest, nodesPerCluster, image, pull, slices.Min(slices.Collect(maps.Values(free)))-freeCPUPerNode)
 	if err := d.runCommandWithInput(ctx, night, "kubectl", "--context", home, "apply", "-f", "-"); err != nil {
@@ -122,15 +123,18 @@ func (d *demo) burst(ctx context.Context) error {
 	if free, err = d.freeHomeCPU(ctx); err != nil {
 		return err
 	}
+
 	fit := cartCapacity(free)
 	if fit >= cartPods {
 		return fmt.Errorf("home should be nearly full, but has capacity for %d carts: %v millicores are free", fit, free)
 	}
+
 	d.out.ok("home has room for %d carts", fit)
 	text := fmt.Sprintf(peakManifest, cartPods, image, pull, cartCPU)
 	for line := range strings.Lines(text) {
 		d.out.line("     %s", d.out.dim(strings.TrimRight(line, "\n")))
 	}
+
 	if err := d.runCommandWithInput(ctx, text, "kubectl", "--context", home, "apply", "-f", "-"); err != nil {
 		return err
 	}
@@ -161,6 +165,7 @@ func (d *demo) showPlacementReason(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, w := range all {
 		if reason := w.pod.Annotations[v1alpha1.AnnotationPlacement]; w.isOffloaded() && reason != "" {
 			d.out.line("   Why is %s there? %s", w.pod.Name, reason)
@@ -182,6 +187,7 @@ func (d *demo) comeHome(ctx context.Context) error {
 	if err := d.expectPlacement(ctx, cart, cartPods, 0); err != nil {
 		return err
 	}
+
 	return d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "delete", "deployment/"+nightWork, "offloadpolicy/burst")
 }
 
@@ -194,6 +200,7 @@ func (d *demo) expectPlacement(ctx context.Context, name string, inHome, inCloud
 		if err != nil {
 			return false, err
 		}
+
 		all = found
 		mismatch = checkPods(found, countOffloaded(found), inHome+inCloud)
 		if mismatch == nil && countOffloaded(found) != inCloud {
@@ -205,6 +212,7 @@ func (d *demo) expectPlacement(ctx context.Context, name string, inHome, inCloud
 		d.printPods(all)
 		return fmt.Errorf("%s should have %d Ready pods at home and %d in the cloud, but %w (%w)", name, inHome, inCloud, mismatch, err)
 	}
+
 	d.out.ok("%s: %d pods Ready: %d on home's own nodes, %d in the cloud", name, inHome+inCloud, inHome, inCloud)
 	return nil
 }
@@ -216,14 +224,17 @@ func (d *demo) freeHomeCPU(ctx context.Context) (map[string]int64, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the nodes of home: %w", err)
 	}
+
 	pods, err := kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("list the pods of home: %w", err)
 	}
+
 	free := map[string]int64{}
 	for _, n := range nodes.Items {
 		free[n.Name] = n.Status.Allocatable.Cpu().MilliValue()
 	}
+
 	for _, p := range pods.Items {
 		if _, isLocal := free[p.Spec.NodeName]; !isLocal || podstatus.IsTerminal(&p) {
 			continue
@@ -232,6 +243,7 @@ func (d *demo) freeHomeCPU(ctx context.Context) (map[string]int64, error) {
 			free[p.Spec.NodeName] -= c.Resources.Requests.Cpu().MilliValue()
 		}
 	}
+
 	return free, nil
 }
 

@@ -69,10 +69,12 @@ func (d *demo) prepare(ctx context.Context) ([]stage, error) {
 	if err != nil || strings.TrimSpace(string(out)) == os.DevNull {
 		return nil, errors.New("not a Spillway checkout: run make demo in one")
 	}
+
 	d.root = filepath.Dir(strings.TrimSpace(string(out)))
 	if _, err := lab.ReadState(keptLabName); d.keep && err == nil && lab.IsAlive(keptLabName) {
 		return nil, errors.New("the clusters of an earlier make demo KEEP=1 are still running: remove them with make lab-down, then try again")
 	}
+
 	host := d.inspectHost(ctx)
 	stages, why := host.stages()
 	d.out.line("%s", why)
@@ -91,6 +93,7 @@ func (d *demo) inspectHost(ctx context.Context) hostInfo {
 	if f.simulated || !f.root {
 		return f
 	}
+
 	f.missing = realnode.Preflight()
 	if !useDownloads() { // downloads finish before kwok, which has no release binary, is compiled
 		f.unbuilt = unbuiltBinaries(ctx, realNodeBinaries())
@@ -110,11 +113,13 @@ func (d *demo) startClusters(ctx context.Context) error {
 		last = line
 		show(line)
 	}
+
 	up := exec.CommandContext(ctx, d.binPath("lab"), d.labUpArgs()...)
 	up.Stderr = progress
 	up.Env = gobuild.EnvWithGC(false) // share the build cache with the demo's other builds
 	up.Cancel = func() error { return up.Process.Signal(syscall.SIGTERM) }
 	up.WaitDelay = time.Minute
+
 	start := time.Now()
 	stop := compile.Every(progressInterval, func() { show(fmt.Sprintf("still starting, %s", formatDuration(time.Since(start)))) })
 	err := up.Run()
@@ -123,6 +128,7 @@ func (d *demo) startClusters(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the clusters did not start: %s (%w)", strings.TrimPrefix(last, "lab: "), err)
 	}
+
 	d.kubeconfig = filepath.Join(lab.Dir(d.name), "kubeconfig")
 	d.clusters = map[string]*cluster{}
 	for _, name := range []string{home, cloud} {
@@ -152,6 +158,7 @@ func openCluster(kubeconfig, name string) (*cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the kubeconfig: %w", err)
 	}
+
 	config.QPS = -1
 	config.WarningHandler = rest.NoWarnings{}
 	kube, err := kubernetes.NewForConfig(config)
@@ -169,6 +176,7 @@ func (d *demo) tearDown(ctx context.Context) error {
 	if _, err := lab.ReadState(d.name); errors.Is(err, lab.ErrNotFound) {
 		return nil
 	}
+
 	d.out.line("\nRemoving the clusters …")
 	if err := lab.DownNamed(ctx, d.name, true); err != nil {
 		err = fmt.Errorf("remove the clusters: %w (make lab-down tries again)", err)
@@ -183,6 +191,7 @@ func (d *demo) saveLogs() {
 	if d.name == "" {
 		return
 	}
+
 	to, err := os.MkdirTemp("", "spillway-demo-logs-")
 	if err == nil {
 		err = lab.CopyLogs(d.name, to)
@@ -205,8 +214,10 @@ func (d *demo) runCommandWithInput(ctx context.Context, input string, argv ...st
 	if argv[0] != "kubectl" {
 		program = d.binPath(argv[0])
 	}
+
 	out := d.out.output()
 	defer out.Close()
+
 	cmd := exec.CommandContext(ctx, program, argv[1:]...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+d.kubeconfig)
 	cmd.Stdin = strings.NewReader(input)

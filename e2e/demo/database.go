@@ -68,6 +68,7 @@ func (d *demo) moveDatabase(ctx context.Context) error {
 	if err := d.addOrders(ctx, home, 1000); err != nil {
 		return err
 	}
+
 	rehearse := []string{"spillway", "migrate", "rehearse", "--storage-class", lab.ClassDisk, "--to", cloud, "--context", home}
 	if err := d.runCommand(ctx, rehearse...); err != nil {
 		return err
@@ -78,6 +79,7 @@ func (d *demo) moveDatabase(ctx context.Context) error {
 	if err := d.addOrders(ctx, cloud, 2000); err != nil {
 		return err
 	}
+
 	d.out.heading("And back, with the new orders",
 		"A rollback copies the data to a new disk at home. Spillway retains the old disks until you release them.")
 	if err := d.runMigrate(ctx, "rollback", database); err != nil {
@@ -89,6 +91,7 @@ func (d *demo) moveDatabase(ctx context.Context) error {
 	if err := d.runMigrate(ctx, "release", database); err != nil {
 		return err
 	}
+
 	return d.runCommand(ctx, inShop("kubectl", "delete", "migrations.spillway.dev/"+database,
 		"statefulset/"+database, "pvc/data-"+database+"-0")...)
 }
@@ -125,16 +128,19 @@ func (d *demo) addOrders(ctx context.Context, cluster string, total int) error {
 	if len(pods) != 1 || pods[0].isOffloaded() != (cluster == cloud) {
 		return fmt.Errorf("the database does not run in %s", cluster)
 	}
+
 	insert := fmt.Sprintf("INSERT INTO orders SELECT '%s' FROM generate_series(1, 1000)", cluster)
 	if err := d.runCommand(ctx, psql(insert)...); err != nil {
 		return err
 	}
+
 	count := exec.CommandContext(ctx, d.kubectl, psql("SELECT count(*) FROM orders")[1:]...)
 	count.Env = append(os.Environ(), "KUBECONFIG="+d.kubeconfig)
 	out, err := count.Output()
 	if got := strings.TrimSpace(string(out)); err != nil || got != fmt.Sprint(total) {
 		return errors.Join(fmt.Errorf("the database has %q orders, not %d", got, total), err)
 	}
+
 	d.out.ok("the database runs on %s, and has all %d orders", pods[0].running().Spec.NodeName, total)
 	return nil
 }

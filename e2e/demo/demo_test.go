@@ -69,6 +69,7 @@ func TestTwinOf_MatchesByUID(t *testing.T) {
 	origin := func(uid string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Annotations = map[string]string{v1alpha1.AnnotationOriginUID: uid} }
 	}
+
 	twins := []corev1.Pod{pod("a", "n1", origin("uid-of-an-earlier-a")), pod("a", "n2", origin("uid-a"))}
 	if got := twinOf(&p, twins); got == nil || got.Spec.NodeName != "n2" {
 		t.Errorf("got %v", got)
@@ -92,6 +93,7 @@ func TestDiffInventories(t *testing.T) {
 		item("shop-1f2e", "spillway-tunnel", "10")})
 	now.add("secrets", []metav1.PartialObjectMetadata{item("spillway-system", "spillway-gateway-keys", "12")})
 	now.add("leases", []metav1.PartialObjectMetadata{item("spillway-system", "spillway-gateway-0", "11")})
+
 	want := []string{"+ namespaces shop-1f2e", "+ secrets shop-1f2e/spillway-tunnel", "+ secrets x/new",
 		"~ secrets x/replaced", "- secrets x/gone"}
 	if diff := cmp.Diff(want, diffInventories(before, now)); diff != "" {
@@ -126,15 +128,18 @@ func TestRequests(t *testing.T) {
 	if line := r.add(second); line != "" {
 		t.Errorf("reported before the migration: %q", line)
 	}
+
 	r.setReporting(true)
 	reported := []string{}
 	for range secondsPerReport {
 		reported = append(reported, r.add(second))
 	}
+
 	want := []string{"", "", "201 requests/s, 3 errors; answered at home  75 %, in the cloud  25 %"}
 	if diff := cmp.Diff(want, reported); diff != "" {
 		t.Errorf("told (-want +got):\n%s", diff)
 	}
+
 	var none *requestStats
 	none.setReporting(true) // nil on simulated nodes
 	if got := rateLine([]load.Sample{{}}); !strings.Contains(got, "0 requests/s") {
@@ -150,6 +155,7 @@ func TestLineWriter_EmitsCompleteLines(t *testing.T) {
 			t.Fatalf("wrote %d of %q: %v", n, part, err)
 		}
 	}
+
 	l.Close()
 	l.Close()
 	if diff := cmp.Diff([]string{"one", "two", "", "three"}, got); diff != "" {
@@ -165,6 +171,7 @@ func TestPrinter_ColorOnlyOnTerminal(t *testing.T) {
 	if got, want := b.String(), "\n1. Do it\n   Because.\n   Really.\n\n   ✗ just so\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
+
 	s.color = true
 	if got := s.green("x"); got == "x" {
 		t.Error("no color on a terminal")

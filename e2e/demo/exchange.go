@@ -53,6 +53,7 @@ func (d *demo) exportService(ctx context.Context) error {
 		"apply", "-f", "-"); err != nil {
 		return err
 	}
+
 	for _, argv := range [][]string{
 		{"spillway", "peer", "--context", home, "--remote-context", cloud, "--services", namespace},
 		{"spillway", "export", prices, "-n", namespace, "--context", cloud},
@@ -62,12 +63,14 @@ func (d *demo) exportService(ctx context.Context) error {
 			return err
 		}
 	}
+
 	url := "http://" + prices + "." + namespace + ".svc.clusterset.local/hostname"
 	err := d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "run", customer, "--image="+image,
 		"--image-pull-policy="+pull, "--restart=OnFailure", "--", "get", url)
 	if err != nil {
 		return err
 	}
+
 	err = d.poll(ctx, func(ctx context.Context) (bool, error) {
 		pod, err := d.clusters[home].kube.CoreV1().Pods(namespace).Get(ctx, customer, metav1.GetOptions{})
 		return err == nil && pod.Status.Phase == corev1.PodSucceeded, err
@@ -75,6 +78,7 @@ func (d *demo) exportService(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("no answer from %s: %w", url, err)
 	}
+
 	for _, argv := range [][]string{
 		{"kubectl", "--context", home, "-n", namespace, "logs", customer},
 		{"spillway", "status", "services", "--context", home},
@@ -85,6 +89,7 @@ func (d *demo) exportService(ctx context.Context) error {
 			return err
 		}
 	}
+
 	d.out.ok("a pod of the cloud has answered one at home")
 	return nil
 }

@@ -33,15 +33,18 @@ func (c *cluster) takeInventory(ctx context.Context) (inventory, error) {
 	if err != nil {
 		return out, fmt.Errorf("create client for %s: %w", c.name, err)
 	}
+
 	all, err := discovery.ServerPreferredResources(c.kube.Discovery())
 	if err != nil {
 		return out, fmt.Errorf("discover API resources of %s: %w", c.name, err)
 	}
+
 	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list"}}, all) {
 		group, err := schema.ParseGroupVersion(list.GroupVersion)
 		if err != nil {
 			return out, fmt.Errorf("discover API resources of %s: %w", c.name, err)
 		}
+
 		for _, resource := range list.APIResources {
 			if resource.Name == "events" || resource.Name == "componentstatuses" {
 				continue
@@ -54,6 +57,7 @@ func (c *cluster) takeInventory(ctx context.Context) (inventory, error) {
 			out.add(resource.Name, found.Items)
 		}
 	}
+
 	return out, nil
 }
 
@@ -90,6 +94,7 @@ func diffInventories(before, now inventory) []string {
 			out = append(out, "~ "+name)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(before.objects)) {
 		if _, ok := now.objects[name]; !ok {
 			out = append(out, "- "+name)
@@ -114,5 +119,6 @@ func (d *demo) waitForBaseline(ctx context.Context, c *cluster) (inventory, erro
 	if err != nil && len(diff) > 0 {
 		return now, fmt.Errorf("%s is not as it was before peering:\n       %s", c.name, strings.Join(diff, "\n       "))
 	}
+
 	return now, err
 }

@@ -45,12 +45,14 @@ func run(ctx context.Context, args []string) int {
 	if err := f.Parse(args); err != nil || f.NArg() > 0 {
 		return exitUsage
 	}
+
 	show := newPrinter(os.Stdout)
 	d := &demo{out: show, keep: os.Getenv("KEEP") != "" && os.Getenv("KEEP") != "0", simulated: *simulated}
 	if start, err := time.Parse(time.RFC3339, os.Getenv("SPILLWAY_DEMO_BEGAN")); err == nil {
 		show.start = start
 		d.prebuilt = true
 	}
+
 	err := d.run(ctx)
 	d.background.close()
 	switch {
@@ -70,6 +72,7 @@ func run(ctx context.Context, args []string) int {
 	case err != nil:
 		return exitFailed
 	}
+
 	show.line("\n%s", show.green(fmt.Sprintf("All of it came true, in %s.", formatDuration(show.elapsed()))))
 	return 0
 }

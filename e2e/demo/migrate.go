@@ -46,6 +46,7 @@ func (d *demo) checkTunnel(ctx context.Context) error {
 		output, err = doctor.CombinedOutput()
 		return err == nil, nil
 	})
+
 	out := d.out.output()
 	_, _ = out.Write(output) // never fails
 	out.Close()
@@ -57,6 +58,7 @@ func (d *demo) checkTunnel(ctx context.Context) error {
 	default:
 		d.out.ok("the way is open")
 	}
+
 	return nil
 }
 
@@ -70,19 +72,23 @@ func (d *demo) migrate(ctx context.Context) error {
 	} else {
 		why += "(With real nodes, requests would run meanwhile. Simulated pods cannot answer.)"
 	}
+
 	d.out.heading("Move a workload to the cloud, in steps", why)
 	stats, stop, err := d.startLoad(ctx)
 	if err != nil {
 		return err
 	}
 	defer stop()
+
 	if err := d.migrateTo(ctx, stats, cloud, "--steps", "10,50,100"); err != nil {
 		return err
 	}
+
 	d.out.heading("And back", "The same way home, in one step, a few pods at a time.")
 	if err := d.migrateTo(ctx, stats, "home"); err != nil {
 		return err
 	}
+
 	stop()
 	if d.realNodes { // before the Service, because the client waits for its last requests
 		if err := d.runCommand(ctx, inShop("kubectl", "delete", "pod", client, control)...); err != nil {
@@ -105,6 +111,7 @@ func (d *demo) migrateTo(ctx context.Context, stats *requestStats, to string, fl
 	if err != nil {
 		return err
 	}
+
 	inHome := cartPods
 	inCloud := 0
 	if to == cloud {
@@ -117,6 +124,7 @@ func (d *demo) migrateTo(ctx context.Context, stats *requestStats, to string, fl
 	if stats == nil {
 		return nil
 	}
+
 	return d.expectNoFailedRequests(ctx, stats, start)
 }
 
@@ -127,10 +135,12 @@ func (d *demo) expectNoFailedRequests(ctx context.Context, stats *requestStats, 
 	if err != nil {
 		return fmt.Errorf("the load generator stopped reporting: %w", err)
 	}
+
 	sum := stats.tally.Since(start)
 	if err := checkRequests(sum); err != nil {
 		return err
 	}
+
 	inHome, inCloud := countByCluster(sum.Nodes)
 	d.out.ok("%d requests, %.0f per second, no error: %d answered at home, %d in the cloud; the slowest took %s",
 		sum.OK, sum.Rate(), inHome, inCloud, sum.Slowest)
@@ -188,13 +198,16 @@ func (r *requestStats) setReporting(on bool) {
 func (r *requestStats) add(s load.Sample) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if !r.reporting {
 		return ""
 	}
+
 	r.pending = append(r.pending, s)
 	if len(r.pending) < secondsPerReport {
 		return ""
 	}
+
 	line := rateLine(r.pending)
 	r.pending = nil
 	return line
@@ -213,6 +226,7 @@ func rateLine(seconds []load.Sample) string {
 		inHome = inHome + h
 		inCloud = inCloud + t
 	}
+
 	return fmt.Sprintf("%3d requests/s, %d errors; answered at home %3d %%, in the cloud %3d %%",
 		(ok+failed)/len(seconds), failed, percent(inHome, ok), percent(inCloud, ok))
 }
@@ -241,6 +255,7 @@ func (d *demo) runPod(ctx context.Context, name string, args ...string) (pod *co
 	if err := d.runCommandWithInput(ctx, manifest, "kubectl", "--context", home, "apply", "-f", "-"); err != nil {
 		return nil, err
 	}
+
 	err = d.poll(ctx, func(ctx context.Context) (bool, error) {
 		pod, err = d.clusters[home].kube.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 		return err == nil && isReady(pod), err
@@ -257,30 +272,36 @@ func (d *demo) startLoad(ctx context.Context) (stats *requestStats, stop func(),
 	if !d.realNodes {
 		return nil, func() {}, nil
 	}
+
 	kube := d.clusters[home].kube
 	service, err := kube.CoreV1().Services(namespace).Get(ctx, cart, metav1.GetOptions{})
 	if err != nil {
 		return nil, nil, fmt.Errorf("read Service %s: %w", cart, err)
 	}
+
 	controlPod, err := d.runPod(ctx, control, "serve")
 	if err != nil {
 		return nil, nil, err
 	}
+
 	_, err = d.runPod(ctx, client, "load", "http://"+service.Spec.ClusterIP+"/", fmt.Sprint(requestRate), load.Timeout.String(),
 		"http://"+controlPod.Status.PodIP+":8080/")
 	if err != nil {
 		return nil, nil, err
 	}
+
 	lines, err := kube.CoreV1().Pods(namespace).GetLogs(client, &corev1.PodLogOptions{Follow: true}).Stream(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the log of pod %s: %w", client, err)
 	}
+
 	stats = &requestStats{}
 	stats.tally.OnSample = func(s load.Sample) {
 		if line := stats.add(s); line != "" {
 			d.out.line("     %s", line)
 		}
 	}
+
 	var read sync.WaitGroup
 	read.Go(func() { _, _ = io.Copy(&stats.tally, lines) }) // returns on stop; callers detect missing results
 	stop = sync.OnceFunc(func() {
@@ -292,5 +313,6 @@ func (d *demo) startLoad(ctx context.Context) (stats *requestStats, stop func(),
 		stop()
 		return nil, nil, errors.Join(fmt.Errorf("no request succeeded: %s", stats.tally.Since(time.Time{})), err)
 	}
+
 	return stats, stop, nil
 }

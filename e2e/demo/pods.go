@@ -55,14 +55,17 @@ func (d *demo) listPods(ctx context.Context, name string) ([]podPair, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the pods at home: %w", err)
 	}
+
 	twins, err := d.listTwins(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	var all []podPair
 	for _, pod := range pods.Items {
 		all = append(all, podPair{pod, twinOf(&pod, twins)})
 	}
+
 	slices.SortFunc(all, func(a, b podPair) int {
 		return cmp.Or(cmp.Compare(a.pod.Spec.NodeName, b.pod.Spec.NodeName), cmp.Compare(a.pod.Name, b.pod.Name))
 	})
@@ -94,6 +97,7 @@ func (d *demo) printPods(all []podPair) {
 	if d.realNodes {
 		title += "\tAS PROCESS"
 	}
+
 	rows := []string{title}
 	for _, w := range all {
 		twin := "–"
@@ -104,6 +108,7 @@ func (d *demo) printPods(all []podPair) {
 		if pod := w.running(); pod != nil {
 			node = pod.Spec.NodeName
 		}
+
 		row := fmt.Sprintf("%s\t%s\t%s\t%s", w.pod.Name, w.pod.Spec.NodeName, twin, node)
 		if d.realNodes {
 			row += "\t" + hostProcess(w.running())
@@ -119,11 +124,13 @@ func hostProcess(pod *corev1.Pod) string {
 	if pod == nil || len(pod.Status.ContainerStatuses) == 0 {
 		return "?"
 	}
+
 	_, id, ok := strings.Cut(pod.Status.ContainerStatuses[0].ContainerID, "://")
 	groups, err := filepath.Glob("/proc/[0-9]*/cgroup")
 	if !ok || err != nil {
 		return "?"
 	}
+
 	first := 0
 	for _, file := range groups {
 		text, err := os.ReadFile(file)
@@ -135,9 +142,11 @@ func hostProcess(pod *corev1.Pod) string {
 			first = pid
 		}
 	}
+
 	if first == 0 {
 		return "?"
 	}
+
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", first))
 	if err != nil {
 		return "?" // the process has exited

@@ -61,10 +61,12 @@ func listDeps(t *testing.T, dir string, packages ...string) map[string]packageIn
 		"-f", `{{if not .Standard}}{{.ImportPath}} {{.Module.Dir}} {{join .Imports " "}}{{end}}`}, packages...)...)
 	list.Dir = filepath.FromSlash(dir)
 	list.Env = compile.Environment()
+
 	out, err := list.Output()
 	if err != nil {
 		t.Fatalf("list packages in %s: %v", dir, err)
 	}
+
 	all := map[string]packageInfo{}
 	for line := range strings.Lines(string(out)) {
 		if fields := strings.Fields(line); len(fields) > 1 {
@@ -89,17 +91,20 @@ func compiledTwice(ours, theirs map[string]packageInfo) (twice, dirs []string) {
 		if a.dir != b.dir {
 			dirs = append(dirs, min(a.dir, b.dir)+", "+max(a.dir, b.dir))
 		}
+
 		differs[name] = a.dir != b.dir
 		for _, imported := range a.imports {
 			differs[name] = visit(imported) || differs[name]
 		}
 		return differs[name]
 	}
+
 	for name := range ours {
 		if visit(name) {
 			twice = append(twice, name)
 		}
 	}
+
 	slices.Sort(twice)
 	slices.Sort(dirs)
 	dirs = slices.Compact(dirs)

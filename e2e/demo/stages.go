@@ -87,12 +87,14 @@ func (d *demo) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for i, a := range stages {
 		if i > 0 {
 			if err := d.switchToRealNodes(ctx); err != nil {
 				return err
 			}
 		}
+
 		d.realNodes = a.realNodes
 		d.name = d.labName(i == len(stages)-1)
 		for _, p := range a.steps {
@@ -104,6 +106,7 @@ func (d *demo) run(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -22,6 +22,7 @@ func formatStages(stages []stage) []string {
 		}
 		out = append(out, nodes)
 	}
+
 	return out
 }
 
@@ -92,11 +93,13 @@ func TestBackgroundBuild_TakeProgress(t *testing.T) {
 	if got := none.takeProgress(); got != "" {
 		t.Errorf("progress of a nil build: %q", got)
 	}
+
 	b := &backgroundBuild{}
 	b.handleLine("building kubelet (once; the first time takes minutes)")
 	b.handleLine("building kubelet: 15s so far")
 	got := []string{b.takeProgress(), b.takeProgress()}
 	b.handleLine("building runc (once; the first time takes minutes)")
+
 	got = append(got, b.takeProgress())
 	want := []string{"In the background: building kubelet: 15s so far", "", "In the background: building runc"}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -115,6 +118,7 @@ func TestBackgroundBuild_WaitReportsProgress(t *testing.T) {
 			close(b.done)
 		}
 	})
+
 	want := []string{"Waiting for the programs for real nodes, which are still being compiled …",
 		"In the background: building runc: 15s so far"}
 	if diff := cmp.Diff(want, reported); diff != "" || err != nil {
@@ -123,6 +127,7 @@ func TestBackgroundBuild_WaitReportsProgress(t *testing.T) {
 	if hurries != 1 {
 		t.Errorf("the build's priority was restored %d times", hurries)
 	}
+
 	reported = nil
 	if err := b.wait(t.Context(), func(line string) { reported = append(reported, line) }); err != nil || reported != nil {
 		t.Errorf("everything is built, but got %v, %v", reported, err)

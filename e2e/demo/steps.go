@@ -64,10 +64,12 @@ func (d *demo) createClusters(ctx context.Context) error {
 	case !d.realNodes:
 		why += " One spillwayd runs for each."
 	}
+
 	d.out.heading(title, why)
 	if err := d.startClusters(ctx); err != nil {
 		return err
 	}
+
 	for _, c := range d.clusters {
 		nodes, err := c.kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 		if err != nil {
@@ -77,6 +79,7 @@ func (d *demo) createClusters(ctx context.Context) error {
 			return fmt.Errorf("%s has %d nodes, not %d", c.name, len(nodes.Items), nodesPerCluster)
 		}
 	}
+
 	d.out.ok("%d nodes of its own in each", nodesPerCluster)
 	return nil
 }
@@ -88,18 +91,21 @@ func (d *demo) install(ctx context.Context) error {
 			"One command for each cluster: it checks the cluster, installs the Helm chart, and waits until everything works.\n"+
 				"(The nodes already have the image. The options are for Services that clusters export to each other, and give the tunnel\n"+
 				"its share of the CPUs, which all four nodes use.)")
+
 		for _, name := range []string{home, cloud} {
 			if err := d.runCommand(ctx, "spillway", "install", "--context", name, "--set", "services.enabled=true",
 				"--edit-coredns", "--set", "node.resources.requests.cpu="+agentCPU); err != nil {
 				return err
 			}
 		}
+
 		if err := d.runCommand(ctx, "kubectl", "--context", home, "get", "pods", "-A", "-l",
 			"app.kubernetes.io/name=spillway", "-o", "wide"); err != nil {
 			return err
 		}
 		d.out.ok("Spillway runs in both")
 	}
+
 	for _, c := range d.clusters {
 		var err error
 		if c.before, err = d.stableInventory(ctx, c); err != nil {
@@ -129,9 +135,11 @@ func hasStartupObjects(now inventory, realNodes bool) bool {
 		// for the kubelet API; the name has a random suffix, like those of mirrored EndpointSlices
 		"certificatesigningrequests csr-",
 	}
+
 	if realNodes {
 		prefixes = append(prefixes, "endpointslices spillway-system/"+v1alpha1.UsageService)
 	}
+
 	return !slices.ContainsFunc(prefixes, func(prefix string) bool {
 		for name := range now.objects {
 			if strings.HasPrefix(name, prefix) {
@@ -165,6 +173,7 @@ func (d *demo) deploy(ctx context.Context) error {
 	if err := d.runCommand(ctx, "kubectl", "--context", home, "label", "namespace", namespace, "spillway.dev/offload=enabled"); err != nil {
 		return err
 	}
+
 	image, pull := d.appImage()
 	text := fmt.Sprintf(webManifest, image, pull)
 	if !d.basicsShown {
@@ -178,6 +187,7 @@ func (d *demo) deploy(ctx context.Context) error {
 	if err := d.expectSpread(ctx, 6); err != nil {
 		return err
 	}
+
 	if !d.basicsShown {
 		d.out.line("   It took %s from the start of make demo to this pod.", formatDuration(d.out.elapsed()))
 	}
@@ -226,10 +236,12 @@ func (d *demo) expectReady(ctx context.Context, n int) error {
 		if err != nil {
 			return false, err
 		}
+
 		twins, err := d.listTwins(ctx)
 		if err != nil {
 			return false, err
 		}
+
 		all = found
 		mismatch = checkPods(found, len(twins), n)
 		return mismatch == nil, nil
@@ -238,6 +250,7 @@ func (d *demo) expectReady(ctx context.Context, n int) error {
 		d.printPods(all)
 		return fmt.Errorf("there should be %d Ready pods, each running in one place, but %w (%w)", n, mismatch, err)
 	}
+
 	offloaded := countOffloaded(all)
 	d.out.ok("%d pods Ready: %d on home's own nodes, %d in the cloud", n, n-offloaded, offloaded)
 	d.printPods(all)
@@ -249,6 +262,7 @@ func checkPods(all []podPair, twins, n int) error {
 	if len(all) != n {
 		return fmt.Errorf("there are %d", len(all))
 	}
+
 	for _, w := range all {
 		switch {
 		case w.pod.Spec.NodeName == "":
@@ -261,6 +275,7 @@ func checkPods(all []podPair, twins, n int) error {
 			return fmt.Errorf("the twin of pod %s is not Ready", w.pod.Name)
 		}
 	}
+
 	if offloaded := countOffloaded(all); offloaded != twins {
 		return fmt.Errorf("%d pods have %d twins", offloaded, twins)
 	}
@@ -284,18 +299,21 @@ func (d *demo) heal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var victim podPair
 	for _, w := range all {
 		if w.isOffloaded() && w.twin != nil {
 			victim = w
 		}
 	}
+
 	if victim.twin == nil {
 		return errors.New("there is no twin to delete")
 	}
 	if err := d.runCommand(ctx, "kubectl", "--context", cloud, "-n", victim.twin.Namespace, "delete", "pod", victim.twin.Name); err != nil {
 		return err
 	}
+
 	err = d.poll(ctx, func(ctx context.Context) (bool, error) {
 		found, err := d.listWebPods(ctx)
 		return !slices.ContainsFunc(found, func(w podPair) bool { return w.pod.UID == victim.pod.UID }), err
@@ -303,6 +321,7 @@ func (d *demo) heal(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("pod %s at home was not deleted with its twin: %w", victim.pod.Name, err)
 	}
+
 	d.out.ok("pod %s is gone at home", victim.pod.Name)
 	return d.expectReady(ctx, len(all))
 }
@@ -325,6 +344,7 @@ func (d *demo) unpeer(ctx context.Context) error {
 	if err := d.expectReady(ctx, 6); err != nil {
 		return err
 	}
+
 	all, err := d.listWebPods(ctx)
 	if err == nil && countOffloaded(all) > 0 {
 		err = fmt.Errorf("%d pods are still bound to the virtual node", countOffloaded(all))
@@ -344,6 +364,7 @@ func (d *demo) verifyCleanup(ctx context.Context) error {
 		}
 		d.out.ok("%s: %d objects of %d kinds, the same as before", name, len(now.objects), now.kinds)
 	}
+
 	for _, query := range [][]string{
 		{"kubectl", "--context", cloud, "get", "namespaces,clusterroles,clusterrolebindings", "-l", "spillway.dev/tenant"},
 		{"kubectl", "--context", cloud, "get", "pods,configmaps,secrets", "-A", "-l", "spillway.dev/origin"},
@@ -354,6 +375,7 @@ func (d *demo) verifyCleanup(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -55,18 +55,21 @@ func (s testCase) pod(side, node string) (*corev1.Pod, error) {
 		Labels:      map[string]string{"tier": "front", "example.com/team": "red"},
 		Annotations: map[string]string{"example.com/note": "two\nlines", "example.com/quote": `"q"`},
 	}}
+
 	if err := yaml.UnmarshalStrict([]byte(s.spec), &pod.Spec); err != nil {
 		return nil, fmt.Errorf("case %s: %w", s.name, err)
 	}
 	if pod.Spec.NodeSelector == nil {
 		pod.Spec.NodeSelector = map[string]string{}
 	}
+
 	maps.Copy(pod.Spec.NodeSelector, framework.NodeSelector(node))
 	pod.Spec.Tolerations = append(pod.Spec.Tolerations,
 		corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists})
 	if pod.Spec.TerminationGracePeriodSeconds == nil {
 		pod.Spec.TerminationGracePeriodSeconds = new(int64(1))
 	}
+
 	for _, list := range [...][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
 			if list[i].Image == "" {
@@ -75,6 +78,7 @@ func (s testCase) pod(side, node string) (*corev1.Pod, error) {
 			list[i].ImagePullPolicy = corev1.PullNever
 		}
 	}
+
 	return pod, nil
 }
 

@@ -14,11 +14,13 @@ func envCases() []testCase {
     {name: ACCOUNT, valueFrom: {fieldRef: {fieldPath: spec.serviceAccountName}}},
     {name: IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}},
     {name: IPS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}], args: `
+
 	limits := `resources: {requests: {cpu: 10m, memory: 16Mi, ephemeral-storage: 1Mi}, limits: {cpu: 500m, memory: 64Mi, ephemeral-storage: 8Mi}}, env: [
     {name: CPU, valueFrom: {resourceFieldRef: {resource: limits.cpu, divisor: 1m}}},
     {name: CPUS, valueFrom: {resourceFieldRef: {resource: limits.cpu}}},
     {name: MEMORY, valueFrom: {resourceFieldRef: {containerName: app, resource: requests.memory, divisor: 1Mi}}},
     {name: DISK, valueFrom: {resourceFieldRef: {resource: limits.ephemeral-storage}}}], args: `
+
 	return []testCase{
 		{name: "env-literal", spec: once(`env: [{name: A, value: "1"}, {name: B, value: "$(A)2"}, {name: C, value: "$$(A)"}, {name: D}], args: ` +
 			yamlList([]string{"see", "env:A", "env:B", "env:C", "env:D", "env:E"}))},

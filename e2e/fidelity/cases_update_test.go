@@ -105,6 +105,7 @@ func resized(name corev1.ResourceName, want string) func(*corev1.Pod) bool {
 		}) {
 			return false
 		}
+
 		return isReady(pod) && slices.ContainsFunc(pod.Status.ContainerStatuses, func(c corev1.ContainerStatus) bool {
 			if c.Resources == nil {
 				return false

@@ -39,19 +39,23 @@ func TestDifferences_MatchDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, section, ok := strings.Cut(string(page), "## Differences for the pod\n")
 	if !ok {
 		t.Fatal("docs/reference/differences.md has no section on differences for the pod")
 	}
+
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, diff := range knownDifferences() {
 		if !strings.Contains(section, "\n| "+string(diff)+" |") {
 			t.Errorf("docs/reference/differences.md has no row %q", diff)
 		}
 	}
+
 	if rows := strings.Count(section, "\n| ") - 1; rows != len(knownDifferences()) {
 		t.Errorf("docs/reference/differences.md has %d rows, want %d: add a test case for each row, or remove the row", rows, len(knownDifferences()))
 	}
+
 	for _, s := range testCases() {
 		for key, diff := range s.differs {
 			if !slices.Contains(knownDifferences(), diff) {

@@ -62,6 +62,7 @@ func TestFidelity(t *testing.T) {
 			s.pairs = append(s.pairs, &podPair{testCase: shape, failure: "never compared"})
 		}
 	}
+
 	s.watchPods(t)
 	s.started = time.Now()
 	err := wait.PollUntilContextTimeout(t.Context(), 500*time.Millisecond, suiteTimeout, true, func(ctx context.Context) (bool, error) {
@@ -73,18 +74,22 @@ func TestFidelity(t *testing.T) {
 	if err != nil {
 		t.Errorf("not all pods settled: %v", err)
 	}
+
 	t.Logf("%d cases after %s", len(s.pairs), time.Since(s.started).Round(time.Millisecond))
 	for _, p := range s.pairs {
 		t.Run(p.name, p.report)
 	}
+
 	// Defaulting and admission in the peer must not be mistaken for dropped fields.
 	dropped, err := s.kube.CoreV1().Events(namespace).List(t.Context(), metav1.ListOptions{FieldSelector: "reason=FieldsDroppedByProvider"})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, e := range dropped.Items {
 		t.Errorf("pod %s: %s", e.InvolvedObject.Name, e.Message)
 	}
+
 	for _, diff := range knownDifferences() {
 		if !s.seen[diff] && diff != diffSandboxCondition { // depends on the order of the kubelet's last status updates
 			t.Errorf("difference %q was not observed: remove it from docs/reference/differences.md and knownDifferences()", diff)
@@ -108,12 +113,14 @@ func (s *suite) startCases(ctx context.Context) error {
 			active++
 		}
 	}
+
 	var g errgroup.Group
 	g.SetLimit(16)
 	for _, p := range s.pairs {
 		if p.done || p.active || active >= maxActiveCases {
 			continue
 		}
+
 		p.active = true
 		active++
 		g.Go(func() error {
@@ -126,9 +133,11 @@ func (s *suite) startCases(ctx context.Context) error {
 					return fmt.Errorf("create pod %s: %w", pod.Name, err)
 				}
 			}
+
 			return nil
 		})
 	}
+
 	return g.Wait()
 }
 
@@ -138,23 +147,28 @@ func (s *suite) poll(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	byName := map[string]*corev1.Pod{}
 	for i := range found.Items {
 		byName[found.Items[i].Name] = &found.Items[i]
 	}
+
 	events, err := s.listWarnings(ctx)
 	if err != nil {
 		return false, err
 	}
+
 	list, err := s.provider.CoreV1().Pods(metav1.NamespaceAll).List(ctx,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin, ResourceVersion: "0"})
 	if err != nil {
 		return false, err
 	}
+
 	twins := map[string]*corev1.Pod{}
 	for i := range list.Items {
 		twins[list.Items[i].Name] = &list.Items[i]
 	}
+
 	history := s.drain()
 	all := true
 	for _, p := range s.pairs {
@@ -166,6 +180,7 @@ func (s *suite) poll(ctx context.Context) (bool, error) {
 			p.compare(byName, twins, events, s.seen)
 			p.elapsed = time.Since(s.started)
 		}
+
 		if p.active && p.done {
 			p.active = false
 			if err := s.deletePods(ctx, p); err != nil {
@@ -174,6 +189,7 @@ func (s *suite) poll(ctx context.Context) (bool, error) {
 		}
 		all = all && p.done
 	}
+
 	return all, nil
 }
 
@@ -209,6 +225,7 @@ func (s *suite) applyUpdate(ctx context.Context, p *podPair, byName map[string]*
 		if p.update == nil || p.updated[i] {
 			continue
 		}
+
 		pod := byName[p.name+"-"+side]
 		if pod == nil || !p.updateWhen(pod) {
 			continue
@@ -216,9 +233,11 @@ func (s *suite) applyUpdate(ctx context.Context, p *podPair, byName map[string]*
 		if err := p.update(ctx, s.kube.CoreV1().Pods(namespace), pod.Name); err != nil {
 			return fmt.Errorf("update pod %s: %w", pod.Name, err)
 		}
+
 		p.updated[i] = true
 		delete(byName, pod.Name)
 	}
+
 	return nil
 }
 
@@ -259,15 +278,18 @@ func (p *podPair) compare(byName, twins map[string]*corev1.Pod, events []corev1.
 			p.recordIfSettled(i, pod)
 		}
 	}
+
 	if p.failure != "" {
 		return
 	}
+
 	restartCount := int32(-1)
 	for n := range p.settled[0] {
 		if p.settled[1][n] != nil {
 			restartCount = max(restartCount, n)
 		}
 	}
+
 	for i, side := range []string{atHome, inPeer} {
 		pod := byName[p.name+"-"+side]
 		var v view
@@ -282,6 +304,7 @@ func (p *podPair) compare(byName, twins map[string]*corev1.Pod, events []corev1.
 		}
 		p.views[i] = v
 	}
+
 	if p.failure != "" {
 		return
 	}
@@ -293,6 +316,7 @@ func (p *podPair) compare(byName, twins map[string]*corev1.Pod, events []corev1.
 		p.done = true
 		return
 	}
+
 	p.failure = compareViews(p.views[0], p.views[1], p.differs, seen)
 	for key, want := range p.want {
 		if p.views[1][key] != want {

@@ -64,10 +64,12 @@ func (f *fixture) createNamespace(t testing.TB, name string) {
 		_, e := core.ConfigMaps(name).Create(t.Context(), c, metav1.CreateOptions{})
 		err = errors.Join(err, e)
 	}
+
 	for _, s := range secrets() {
 		_, e := core.Secrets(name).Create(t.Context(), s, metav1.CreateOptions{})
 		err = errors.Join(err, e)
 	}
+
 	front := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "front"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"none": "such"}, Ports: []corev1.ServicePort{{Port: 8080}},
 	}}

@@ -106,6 +106,7 @@ func (f *fixture) createMountedPods(t testing.TB) (pods []*mountedPod, remote st
 			pods = append(pods, &mountedPod{name: pod.Name, side: side})
 		}
 	}
+
 	for _, p := range pods {
 		framework.Eventually(t, waitTimeout, "the pod runs", func(ctx context.Context) error {
 			pod, err := f.kube.CoreV1().Pods(mountedNamespace).Get(ctx, p.name, metav1.GetOptions{})
@@ -121,10 +122,12 @@ func (f *fixture) createMountedPods(t testing.TB) (pods []*mountedPod, remote st
 			if p.side == inPeer {
 				remote = pod.Namespace
 			}
+
 			p.files, err = f.mountedFiles(pod.Spec.NodeName, pod.UID)
 			return err
 		})
 	}
+
 	return pods, remote
 }
 
@@ -166,6 +169,7 @@ func (f *fixture) updateMounted(t testing.TB, content, remote string, pods []*mo
 		metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	waiting := slices.Clone(pods)
 	copied := false
 	err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 10*kubeletDelay, true, func(ctx context.Context) (bool, error) {
@@ -179,6 +183,7 @@ func (f *fixture) updateMounted(t testing.TB, content, remote string, pods []*mo
 				return false, err
 			}
 		}
+
 		waiting = slices.DeleteFunc(waiting, func(p *mountedPod) bool {
 			has, e := p.hasContent(content)
 			if e != nil {

@@ -26,6 +26,7 @@ func TestNameCollisions(t *testing.T) {
 	const ns = "taken"
 	f.createNamespace(t, ns)
 	remote := f.tenantNamespace(t, ns)
+
 	create := func(core typedcore.CoreV1Interface, namespace, owner string) {
 		t.Helper()
 		_, errMap := core.ConfigMaps(namespace).Create(t.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "mesh-root-cert"},
@@ -38,16 +39,19 @@ func TestNameCollisions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	create(f.provider.CoreV1(), remote, "the provider")
 	create(f.kube.CoreV1(), ns, "home")
 	volume := corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{
 		{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "mesh-root-cert"}}},
 		{Secret: &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "regcred"}}},
 	}}}
+
 	pod := f.runPod(t, ns, "meshed", "spillway-"+west, volume, "file:/data/root.pem", "file:/data/"+corev1.DockerConfigJsonKey)
 	if got := terminationMessage(pod); !strings.Contains(got, "certificate of home") || !strings.Contains(got, "registry.home.example") {
 		t.Errorf("the pod reads %s", got)
 	}
+
 	providerOwned, err := f.provider.CoreV1().ConfigMaps(remote).Get(t.Context(), "mesh-root-cert", metav1.GetOptions{})
 	if err != nil || providerOwned.Data["root.pem"] != "certificate of the provider" {
 		t.Errorf("the provider's ConfigMap changed: %v %v", providerOwned, err)
@@ -74,6 +78,7 @@ func TestReadinessGates(t *testing.T) {
 		gate = "example.com/in-service"
 	)
 	f.createNamespace(t, ns)
+
 	remote := f.tenantNamespace(t, ns)
 	core := f.kube.CoreV1()
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "gated"}, Spec: corev1.ServiceSpec{
@@ -81,6 +86,7 @@ func TestReadinessGates(t *testing.T) {
 	if _, err := core.Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	pod, err := testCase{name: "gated",
 		spec: always("args: [sleep]", "readinessGates: [{conditionType: "+gate+"}]")}.pod(inPeer, "spillway-"+west)
 	if err != nil {
@@ -89,12 +95,14 @@ func TestReadinessGates(t *testing.T) {
 	if _, err := core.Pods(ns).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	endpointReady := func(want bool) func(context.Context) error {
 		return func(ctx context.Context) error {
 			local, err := core.Pods(ns).Get(ctx, pod.Name, metav1.GetOptions{})
 			if err != nil || !isRunning(local) || isReady(local) != want {
 				return fmt.Errorf("the pod at home is %v %v", local.Status.Conditions, err)
 			}
+
 			list, err := f.provider.DiscoveryV1().EndpointSlices(remote).List(ctx,
 				metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=gated"})
 			if err != nil || len(list.Items) != 1 || len(list.Items[0].Endpoints) != 1 {
@@ -106,6 +114,7 @@ func TestReadinessGates(t *testing.T) {
 			return nil
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "the pod is not a ready endpoint", endpointReady(false))
 	for _, open := range []bool{true, false} {
 		status := map[bool]string{true: "True", false: "False"}[open]

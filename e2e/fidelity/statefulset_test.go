@@ -37,6 +37,7 @@ func TestStatefulSet(t *testing.T) {
 	if _, err := f.kube.CoreV1().Services(statefulSetNamespace).Create(t.Context(), headless, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	for side, node := range map[string]string{atHome: f.homeNode, inPeer: "spillway-" + west} {
 		set, err := newStatefulSet(side, node)
 		if err != nil {
@@ -46,12 +47,14 @@ func TestStatefulSet(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	before := f.waitForMatchingReplicas(t, nil)
 	for _, side := range []string{atHome, inPeer} {
 		if err := f.kube.CoreV1().Pods(statefulSetNamespace).Delete(t.Context(), replicaName(side, 1), metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	f.waitForMatchingReplicas(t, before)
 	t.Run("DNS", f.testDNS)
 }
@@ -64,10 +67,12 @@ func newStatefulSet(side, node string) (*appsv1.StatefulSet, error) {
 		spec: `initContainers: [{name: witness, args: [see, host, "file:/etc/hostname", "file:/etc/hosts", "env:ORDINAL"],
   env: [{name: ORDINAL, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}]}]
 ` + always(`args: [serve], ports: [{containerPort: 8080}], readinessProbe: {httpGet: {path: /healthz, port: 8080}, periodSeconds: 1}`)}
+
 	pod, err := template.pod(side, node)
 	if err != nil {
 		return nil, err
 	}
+
 	labels := map[string]string{"app": "db", "end": side}
 	return &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: "db-" + side}, Spec: appsv1.StatefulSetSpec{
 		Replicas: new(int32(replicas)), ServiceName: "heads", Selector: &metav1.LabelSelector{MatchLabels: labels},
@@ -81,6 +86,7 @@ func (f *fixture) waitForMatchingReplicas(t *testing.T, before map[string]types.
 	t.Helper()
 	uids := map[string]types.UID{}
 	start := time.Now()
+
 	// The replicas start sequentially.
 	framework.Eventually(t, replicas*waitTimeout, "the replicas match", func(ctx context.Context) error {
 		var mismatches error
@@ -91,6 +97,7 @@ func (f *fixture) waitForMatchingReplicas(t *testing.T, before map[string]types.
 				if err != nil {
 					return err
 				}
+
 				switch {
 				case !isReady(pod) || pod.DeletionTimestamp != nil:
 					return fmt.Errorf("pod %s is not ready", pod.Name)
@@ -99,6 +106,7 @@ func (f *fixture) waitForMatchingReplicas(t *testing.T, before map[string]types.
 				case ordinal == replicas-1 && before[pod.Name] == pod.UID:
 					return fmt.Errorf("pod %s has not been replaced", pod.Name)
 				}
+
 				uids[pod.Name] = pod.UID
 				var twin *corev1.Pod
 				if side == inPeer {
@@ -108,13 +116,16 @@ func (f *fixture) waitForMatchingReplicas(t *testing.T, before map[string]types.
 				}
 				views = append(views, viewOf(pod, twin))
 			}
+
 			expected := map[string]difference{"init witness sees file:/etc/hosts": diffHostDomain}
 			if v := compareViews(views[0], views[1], expected, map[difference]bool{}); v != "" {
 				mismatches = errors.Join(mismatches, fmt.Errorf("ordinal %d differs:\n%s", ordinal, v))
 			}
 		}
+
 		return mismatches
 	})
+
 	t.Logf("%d replicas on each side, matched after %s", replicas, time.Since(start).Round(100*time.Millisecond))
 	return maps.Clone(uids)
 }
@@ -155,6 +166,7 @@ func (f *fixture) expectedLookups(t *testing.T, side string) map[string]string {
 		"finds:" + replicaName(side, replicas) + ".heads":            noAnswer, // no such replica
 		"get:http://" + replicaName(side, 0) + ".heads:8080/healthz": "200 OK ok\\n",
 	}
+
 	for ordinal := range replicas {
 		name := replicaName(side, ordinal)
 		pod, err := f.kube.CoreV1().Pods(statefulSetNamespace).Get(t.Context(), name, metav1.GetOptions{})
@@ -164,9 +176,11 @@ func (f *fixture) expectedLookups(t *testing.T, side string) map[string]string {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		want["finds:"+name+".heads"] = "yes"
 		want["resolve:"+name+".heads"] = pod.Status.PodIP
 	}
+
 	return want
 }
 
@@ -181,6 +195,7 @@ func (f *fixture) runLookups(t *testing.T, resolver testCase, side, node string)
 	if _, err := pods.Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "pod "+pod.Name+" terminates", func(ctx context.Context) error {
 		current, err := pods.Get(ctx, pod.Name, metav1.GetOptions{})
 		if err != nil {

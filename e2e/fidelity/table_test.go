@@ -15,11 +15,13 @@ func TestCases_AreValid(t *testing.T) {
 	if len(all) < 60 {
 		t.Errorf("got %d cases, want at least 60", len(all))
 	}
+
 	known := map[string]bool{}
 	for _, s := range all {
 		if known[s.name] {
 			t.Errorf("two cases are named %s", s.name)
 		}
+
 		known[s.name] = true
 		pod, err := s.pod(atHome, "node")
 		if err != nil {

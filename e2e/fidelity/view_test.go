@@ -36,19 +36,24 @@ func viewOf(pod, twin *corev1.Pod) view {
 		v["pod: resources"] = toJSON(s.Resources)
 		v["pod: allocated"] = toJSON(s.AllocatedResources)
 	}
+
 	for _, c := range s.Conditions {
 		v["condition "+string(c.Type)] = strings.TrimSpace(fmt.Sprintf("%s %s %s", c.Status, c.Reason, c.Message))
 		v["condition "+string(c.Type)+" observed generation"] = fmt.Sprint(c.ObservedGeneration)
 	}
+
 	for _, c := range s.InitContainerStatuses {
 		v.addContainer("init "+c.Name, c)
 	}
+
 	for _, c := range s.ContainerStatuses {
 		v.addContainer(c.Name, c)
 	}
+
 	for _, c := range s.EphemeralContainerStatuses {
 		v.addContainer("ephemeral "+c.Name, c)
 	}
+
 	replacer := placeholders(pod)
 	for key, value := range v {
 		v[key] = replacer.Replace(value)
@@ -125,6 +130,7 @@ func (v view) addContainer(name string, c corev1.ContainerStatus) {
 	if c.User != nil && c.User.Linux != nil {
 		v[name+": user"] = fmt.Sprint(c.User.Linux.UID, c.User.Linux.GID, c.User.Linux.SupplementalGroups)
 	}
+
 	v[name+": stop signal"] = fmt.Sprint(c.StopSignal != nil)
 	for _, m := range c.VolumeMounts {
 		if !strings.HasPrefix(m.Name, "kube-api-access-") {
@@ -133,9 +139,11 @@ func (v view) addContainer(name string, c corev1.ContainerStatus) {
 			v[name+": mount "+m.MountPath] = fmt.Sprint("kube-api-access", m.ReadOnly)
 		}
 	}
+
 	if c.Started != nil {
 		v[name+": started"] = fmt.Sprint(*c.Started)
 	}
+
 	v.addState(name, c.State)
 	v.addState(name+": before", c.LastTerminationState)
 }
@@ -174,6 +182,7 @@ func differingKeys(a, b view) []string {
 			out = append(out, key)
 		}
 	}
+
 	for key := range b {
 		if _, ok := a[key]; !ok {
 			out = append(out, key)
@@ -198,6 +207,7 @@ func compareViews(home, peer view, expected map[string]difference, seen map[diff
 		}
 		fmt.Fprintf(&text, "  %s:\n    home %q\n    peer %q\n", key, orNone(home, key), orNone(peer, key))
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(expected)) {
 		if !slices.Contains(found, key) {
 			fmt.Fprintf(&text, "  %s: does not differ, but is expected to: both are %q\n", key, orNone(home, key))
@@ -218,6 +228,7 @@ func commonDifference(key, home, peer string) (difference, bool) {
 	case key == "condition PodReadyToStartContainers" && peer == "True":
 		return diffSandboxCondition, true
 	}
+
 	return "", false
 }
 

@@ -44,6 +44,7 @@ func TestVolumes(t *testing.T) {
 		remote[c.Name()] = kube
 		createStorage(t, kube, c.Name() == east)
 	}
+
 	for _, row := range []struct{ pvc, node string }{{"far", "spillway-" + west}, {"near", f.homeNode}} {
 		t.Run(row.pvc, func(t *testing.T) {
 			f.createPVC(t, ns, row.pvc)
@@ -55,6 +56,7 @@ func TestVolumes(t *testing.T) {
 			if capacity := bound.Status.Capacity[corev1.ResourceStorage]; bound.Status.Phase != corev1.ClaimBound || capacity.IsZero() {
 				t.Errorf("the PVC is %s with %s", bound.Status.Phase, capacity.String())
 			}
+
 			pod := f.runPod(t, ns, row.pvc+"-reads", "", pvcSource(row.pvc), "file:/data/x")
 			if pod.Spec.NodeName != row.node {
 				t.Errorf("the second pod is on %s, not on %s", pod.Spec.NodeName, row.node)
@@ -65,12 +67,14 @@ func TestVolumes(t *testing.T) {
 			f.deletePVC(t, ns, bound, remote[west])
 		})
 	}
+
 	t.Run("ephemeral", func(t *testing.T) {
 		class := volumeClass
 		f.runPod(t, ns, "ephemeral", "spillway-"+west, corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{
 			VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{Spec: pvcSpec(&class)},
 		}}, "write:/data/x")
 	})
+
 	t.Run("a tenant cannot bind a foreign volume", func(t *testing.T) { f.testForeignVolume(t, remote[west]) })
 	t.Run("unpeer", func(t *testing.T) {
 		f.createPVC(t, ns, "kept")
@@ -78,10 +82,12 @@ func TestVolumes(t *testing.T) {
 		if out, err := f.unpeer(t, "5s"); err == nil || !strings.Contains(out, ns+"/kept") {
 			t.Errorf("unpeer must fail and name the PVC that is in the peer: %v\n%s", err, out)
 		}
+
 		kept, err := f.kube.CoreV1().PersistentVolumeClaims(ns).Get(t.Context(), "kept", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		f.deletePVC(t, ns, kept, remote[west])
 		// the earlier attempt may have completed by now
 		if out, err := f.unpeer(t, waitTimeout.String()); err != nil && !strings.Contains(out, "nothing to unpeer") {
@@ -97,18 +103,21 @@ func (f *fixture) testUnpeerDeadPeer(t *testing.T, ns string) {
 	if err := f.Peer(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	f.createPVC(t, ns, "lost")
 	f.runPod(t, ns, "lost-writes", "spillway-"+west, pvcSource("lost"), "write:/data/x")
 	lost, err := f.kube.CoreV1().PersistentVolumeClaims(ns).Get(t.Context(), "lost", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	peer := f.lab.Cluster(west)
 	t.Cleanup(func() { // later tests share the clusters
 		if err := errors.Join(f.restartPeer(context.Background(), peer), f.deleteRetained(context.Background(), ns)); err != nil {
 			t.Error(err)
 		}
 	})
+
 	if err := peer.Kill(t.Context(), lab.APIServer); err != nil {
 		t.Fatal(err)
 	}
@@ -125,6 +134,7 @@ func (f *fixture) deleteRetained(ctx context.Context, namespace string) error {
 	if err != nil {
 		return err
 	}
+
 	claims, err := f.provider.CoreV1().PersistentVolumeClaims(remote).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
@@ -144,6 +154,7 @@ func (f *fixture) restartPeer(ctx context.Context, peer *lab.Cluster) error {
 	if err := f.Peer(ctx); err != nil {
 		return err
 	}
+
 	pods := f.provider.CoreV1().Pods(metav1.NamespaceDefault)
 	// The pod succeeds once the peer's DNS, which also reconnects with a backoff, resolves a new Service.
 	services := f.provider.CoreV1().Services(metav1.NamespaceDefault)
@@ -152,15 +163,18 @@ func (f *fixture) restartPeer(ctx context.Context, peer *lab.Cluster) error {
 	if _, err := services.Create(ctx, service, metav1.CreateOptions{}); err != nil {
 		return err
 	}
+
 	probe := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "revived"}, Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyOnFailure,
 		Containers: []corev1.Container{{
 			Name: "app", Image: appImage, ImagePullPolicy: corev1.PullNever, Args: []string{"resolve", "revived.default.svc.cluster.local"},
 		}},
 	}}
+
 	if _, err := pods.Create(ctx, probe, metav1.CreateOptions{}); err != nil {
 		return err
 	}
+
 	err := framework.PollUntil(ctx, 3*waitTimeout, func(ctx context.Context) error {
 		pod, err := pods.Get(ctx, probe.Name, metav1.GetOptions{})
 		if err == nil && pod.Status.Phase != corev1.PodSucceeded {
@@ -168,6 +182,7 @@ func (f *fixture) restartPeer(ctx context.Context, peer *lab.Cluster) error {
 		}
 		return err
 	})
+
 	return errors.Join(err, pods.Delete(ctx, probe.Name, metav1.DeleteOptions{}),
 		services.Delete(ctx, service.Name, metav1.DeleteOptions{}))
 }
@@ -182,6 +197,7 @@ func (f *fixture) testForeignVolume(t *testing.T, peer kubernetes.Interface) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var tenantNamespace, user string
 	for _, b := range bindings.Items {
 		if b.RoleRef.Name == "spillway-tenant" {
@@ -189,16 +205,19 @@ func (f *fixture) testForeignVolume(t *testing.T, peer kubernetes.Interface) {
 			user = "system:serviceaccount:" + b.Subjects[0].Namespace + ":" + b.Subjects[0].Name
 		}
 	}
+
 	for _, c := range f.lab.Clusters() {
 		if c.Name() != west {
 			continue
 		}
+
 		config := rest.CopyConfig(c.Config())
 		config.Impersonate.UserName = user
 		tenant, err := kubernetes.NewForConfig(config)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		class := diskClass
 		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "taken"}, Spec: pvcSpec(&class)}
 		claim.Spec.VolumeName = "disk-1"
@@ -217,6 +236,7 @@ func createStorage(t *testing.T, kube kubernetes.Interface, immediate bool) {
 	if immediate {
 		mode = storagev1.VolumeBindingImmediate
 	}
+
 	_, err := kube.StorageV1().StorageClasses().Create(t.Context(), &storagev1.StorageClass{
 		ObjectMeta: metav1.ObjectMeta{Name: diskClass,
 			Annotations: map[string]string{"storageclass.kubernetes.io/is-default-class": "true"}},
@@ -231,6 +251,7 @@ func createStorage(t *testing.T, kube kubernetes.Interface, immediate bool) {
 			_ = kube.CoreV1().PersistentVolumes().Delete(context.Background(), fmt.Sprintf("disk-%d", i), metav1.DeleteOptions{})
 		}
 	})
+
 	dir := t.TempDir()
 	pathType := corev1.HostPathDirectoryOrCreate
 	for i := range 4 {
@@ -284,9 +305,11 @@ func (f *fixture) runPod(t *testing.T, ns, name, node string, volume corev1.Volu
 		}},
 		Volumes: []corev1.Volume{{Name: "data", VolumeSource: volume}},
 	}}
+
 	if node != "" {
 		pod.Spec.NodeSelector = framework.NodeSelector(node)
 	}
+
 	pods := f.kube.CoreV1().Pods(ns)
 	if _, err := pods.Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
@@ -296,6 +319,7 @@ func (f *fixture) runPod(t *testing.T, ns, name, node string, volume corev1.Volu
 			t.Log(f.events(ns))
 		}
 	}()
+
 	framework.Eventually(t, waitTimeout, "the pod has succeeded", func(ctx context.Context) (err error) {
 		if pod, err = pods.Get(ctx, name, metav1.GetOptions{}); err == nil && pod.Status.Phase != corev1.PodSucceeded {
 			err = fmt.Errorf("pod %s on %q is %s: %s %+v", name, pod.Spec.NodeName, pod.Status.Phase,
@@ -303,9 +327,11 @@ func (f *fixture) runPod(t *testing.T, ns, name, node string, volume corev1.Volu
 		}
 		return err
 	})
+
 	if err := pods.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the pod is gone",
 		func(ctx context.Context) error { return expectNotFound(pods.Get(ctx, name, metav1.GetOptions{})) })
 	return pod
@@ -317,10 +343,12 @@ func (f *fixture) deletePVC(t *testing.T, ns string, claim *corev1.PersistentVol
 	if err := f.kube.CoreV1().PersistentVolumeClaims(ns).Delete(t.Context(), claim.Name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the volume is gone", func(ctx context.Context) error {
 		if err := expectNotFound(f.kube.CoreV1().PersistentVolumes().Get(ctx, claim.Spec.VolumeName, metav1.GetOptions{})); err != nil {
 			return err
 		}
+
 		for _, kube := range append(peers, f.kube) {
 			claims, err := kube.CoreV1().PersistentVolumeClaims("").List(ctx, metav1.ListOptions{})
 			if err != nil {
@@ -332,6 +360,7 @@ func (f *fixture) deletePVC(t *testing.T, ns string, claim *corev1.PersistentVol
 				}
 			}
 		}
+
 		return nil
 	})
 }

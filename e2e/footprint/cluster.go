@@ -21,6 +21,7 @@ const pageSize = 500
 func SnapshotCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
 	config = rest.CopyConfig(config)
 	config.WarningHandler = rest.NoWarnings{} // suppress deprecation warnings
+
 	// one list per resource
 	config.QPS = 200
 	config.Burst = 200
@@ -28,20 +29,24 @@ func SnapshotCluster(ctx context.Context, config *rest.Config) (Footprint, error
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)
 	}
+
 	discoveryClient, err := discovery.NewDiscoveryClientForConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)
 	}
+
 	all, err := discoveryClient.ServerPreferredResources()
 	if err != nil {
 		return nil, fmt.Errorf("discover API resources of %s: %w", config.Host, err)
 	}
+
 	out := Footprint{}
 	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list"}}, all) {
 		group, err := schema.ParseGroupVersion(list.GroupVersion)
 		if err != nil {
 			return nil, fmt.Errorf("parse API resources of %s: %w", config.Host, err)
 		}
+
 		for _, r := range list.APIResources {
 			if isVolatileResource(group.Group, r.Name) {
 				continue
@@ -51,6 +56,7 @@ func SnapshotCluster(ctx context.Context, config *rest.Config) (Footprint, error
 			}
 		}
 	}
+
 	return out, nil
 }
 
@@ -79,9 +85,11 @@ func (f Footprint) addAll(ctx context.Context, client dynamic.ResourceInterface,
 		if err != nil {
 			return fmt.Errorf("list %s: %w", kind, err)
 		}
+
 		for i := range list.Items {
 			f.addObject(kind, &list.Items[i])
 		}
+
 		options.Continue = list.GetContinue()
 		if options.Continue == "" {
 			return nil

@@ -19,12 +19,14 @@ func flatten(kind string, object map[string]any) []string {
 			out = append(out, path+" = "+fingerprint(value))
 			return
 		}
+
 		text, err := json.Marshal(value)
 		if err != nil { // unreachable: the value was decoded from JSON
 			text = fmt.Append(nil, value)
 		}
 		out = append(out, path+" = "+string(text))
 	})
+
 	slices.Sort(out)
 	return out
 }
@@ -80,6 +82,7 @@ func isVolatileField(kind, path string) bool {
 	case "last-change-trigger-time": // suffix of an EndpointSlice annotation
 		return true
 	}
+
 	switch {
 	case path == "apiVersion", path == "kind", path == "metadata.resourceVersion", path == "metadata.generation",
 		isUnder(path, "metadata.managedFields"):
@@ -92,6 +95,7 @@ func isVolatileField(kind, path string) bool {
 	case kind == "leases.coordination.k8s.io":
 		return path == "spec.holderIdentity" // any replica may be the leader
 	}
+
 	return false
 }
 

@@ -34,21 +34,25 @@ func Diff(before, now Footprint) []string {
 			out = append(out, "- "+name)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(now)) {
 		oldLines, ok := before[name]
 		if !ok {
 			out = append(out, "+ "+name)
 			continue
 		}
+
 		removed := subtract(oldLines, now[name])
 		added := subtract(now[name], oldLines)
 		for _, line := range removed {
 			out = append(out, fmt.Sprintf("~ %s: was %s", name, line))
 		}
+
 		for _, line := range added {
 			out = append(out, fmt.Sprintf("~ %s: now %s", name, line))
 		}
 	}
+
 	return out
 }
 
@@ -58,6 +62,7 @@ func subtract(a, b []string) []string {
 	for _, line := range b {
 		count[line]++
 	}
+
 	var out []string
 	for _, line := range a {
 		count[line]--
@@ -65,6 +70,7 @@ func subtract(a, b []string) []string {
 			out = append(out, line)
 		}
 	}
+
 	slices.Sort(out)
 	return out
 }

@@ -27,6 +27,7 @@ func TestLab(t *testing.T) {
 	if os.Geteuid() != 0 || len(realnode.Preflight()) > 0 {
 		t.Skip("needs root: a real node")
 	}
+
 	l, err := lab.Up(t.Context(), lab.Options{Progress: os.Stderr, Clusters: []lab.ClusterOptions{{Name: "home", Real: 1}}})
 	if err != nil {
 		t.Fatal(err)
@@ -36,15 +37,18 @@ func TestLab(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	c := l.Cluster("home")
 	kube, err := kubernetes.NewForConfig(c.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	nodes, err := kube.CoreV1().Nodes().List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	snapshot := func() (cluster, node footprint.Footprint) {
 		cluster, err := footprint.SnapshotCluster(t.Context(), c.Config())
 		if err == nil {
@@ -57,6 +61,7 @@ func TestLab(t *testing.T) {
 		}
 		return cluster, node
 	}
+
 	cluster, node := snapshot()
 	t.Logf("%d objects; %d items on the node", len(cluster), len(node))
 	grace := int64(0)
@@ -68,6 +73,7 @@ func TestLab(t *testing.T) {
 		_, err := pods.Create(ctx, pod, metav1.CreateOptions{})
 		return err
 	})
+
 	framework.Eventually(t, 3*time.Minute, "the pod runs", func(ctx context.Context) error {
 		now, err := pods.Get(ctx, "guest", metav1.GetOptions{})
 		if err == nil && now.Status.Phase != corev1.PodRunning {
@@ -75,6 +81,7 @@ func TestLab(t *testing.T) {
 		}
 		return err
 	})
+
 	withCluster, withNode := snapshot()
 	t.Logf("with a pod: %d and %d differences", len(footprint.Diff(cluster, withCluster)), len(footprint.Diff(node, withNode)))
 	if len(footprint.Diff(cluster, withCluster)) == 0 || len(footprint.Diff(node, withNode)) == 0 {
@@ -83,6 +90,7 @@ func TestLab(t *testing.T) {
 	if err := pods.Delete(t.Context(), "guest", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, 3*time.Minute, "the footprint is restored", func(context.Context) error {
 		nowCluster, nowNode := snapshot()
 		if d := append(footprint.Diff(cluster, nowCluster), footprint.Diff(node, nowNode)...); len(d) > 0 {

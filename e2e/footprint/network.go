@@ -21,9 +21,11 @@ func (f Footprint) addLinks(text string) error {
 			Data json.RawMessage `json:"info_data"`
 		} `json:"linkinfo"`
 	}
+
 	if err := json.Unmarshal([]byte(text), &all); err != nil {
 		return err
 	}
+
 	for _, l := range all {
 		attrs := []string{fmt.Sprintf("mtu %d", l.MTU)}
 		if slices.Contains(l.Flags, "UP") {
@@ -37,6 +39,7 @@ func (f Footprint) addLinks(text string) error {
 		}
 		f.add("link "+l.Name, attrs...)
 	}
+
 	return nil
 }
 
@@ -50,9 +53,11 @@ func (f Footprint) addAddresses(text string) error {
 			Scope  string `json:"scope"`
 		} `json:"addr_info"`
 	}
+
 	if err := json.Unmarshal([]byte(text), &all); err != nil {
 		return err
 	}
+
 	for _, l := range all {
 		for _, a := range l.Addrs {
 			if a.Scope != "link" || !strings.HasPrefix(a.Local, "fe80:") {
@@ -80,6 +85,7 @@ func (f Footprint) routeParser(family string) func(string) {
 				fields = append(fields, field)
 			}
 		}
+
 		if slices.ContainsFunc(fields, isLinkLocalOrMulticast) {
 			return
 		}
@@ -117,11 +123,13 @@ func (f Footprint) addRuleset(text string) error {
 		default:
 			f.add(cmp.Or(block, table), line)
 		}
+
 		if strings.HasSuffix(elements, "}") {
 			f.addElements(block, elements)
 			elements = ""
 		}
 	}
+
 	if table != "" {
 		return fmt.Errorf("%s is not terminated", table)
 	}

@@ -45,6 +45,7 @@ func SnapshotNode(ctx context.Context, command Command) (Footprint, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -63,6 +64,7 @@ func parseNode(text string) (Footprint, error) {
 		"neighbours": f.verbatimParser("neighbour"), "forwarding": f.verbatimParser("fdb"), "settings": f.addSysctl, "mounts": f.addMount,
 		"listening": f.addPort, "files": f.addFile, "contents": f.addChecksum, "processes": f.addProcess,
 	}
+
 	sectionParsers := map[string]func(text string) error{"links": f.addLinks, "addresses": f.addAddresses, "nftables": f.addRuleset}
 	for _, section := range strings.Split("\n"+text, "\n"+sectionPrefix)[1:] {
 		name, body, _ := strings.Cut(section, "\n")
@@ -72,10 +74,12 @@ func parseNode(text string) (Footprint, error) {
 			}
 			continue
 		}
+
 		read := lineParsers[name]
 		if read == nil {
 			return nil, fmt.Errorf("parse node state: unknown section %q", name)
 		}
+
 		for line := range strings.Lines(body) {
 			line = strings.TrimSpace(line)
 			if line != "" {
@@ -83,6 +87,7 @@ func parseNode(text string) (Footprint, error) {
 			}
 		}
 	}
+
 	return f, nil
 }
 
@@ -97,6 +102,7 @@ func (f Footprint) addSysctl(line string) {
 	if strings.HasSuffix(file, "/nf_conntrack_count") {
 		return
 	}
+
 	file = strings.TrimPrefix(file, "/proc/sys/")
 	// Per-link sysctls (net/ipv4/conf/LINK/NAME) come and go with the link, so they form one item.
 	if parts := strings.SplitN(file, "/", 5); len(parts) == 5 {
@@ -123,6 +129,7 @@ func (f Footprint) addPort(line string) {
 	if len(fields) < 5 {
 		return
 	}
+
 	program := "the kernel"
 	if len(fields) > 6 {
 		if parts := strings.Split(fields[6], `"`); len(parts) > 1 {

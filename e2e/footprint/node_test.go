@@ -76,6 +76,7 @@ func TestParseNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := Footprint{
 		"link lo":                    {"mtu 65536", "up"},
 		"link spillway0":             {"mtu 1420", "up", "kind tun"},
@@ -102,6 +103,7 @@ func TestParseNode(t *testing.T) {
 		"file /etc/y":                           {"l 777 → z"},
 		"process /opt/lab/bin/kubelet --v=2":    nil,
 	}
+
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}

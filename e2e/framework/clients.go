@@ -34,10 +34,12 @@ func NewClusterClients(ctx context.Context, c *lab.Cluster, userAgent string) (*
 	if s.Peerings, err = peeringclient.New(config); err != nil {
 		return nil, err
 	}
+
 	list, err := s.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("list the nodes of cluster %s: %w", c.Name(), err)
 	}
+
 	for _, n := range list.Items {
 		s.Nodes = append(s.Nodes, n.Name)
 	}

@@ -27,6 +27,7 @@ func TestPollUntil_ReturnsLastNonTimeoutError(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "not within 1s: it rains") {
 			t.Errorf("got %v", err)
 		}
+
 		start := time.Now()
 		err = PollUntil(t.Context(), time.Minute, func(context.Context) error {
 			if time.Since(start) < time.Second {
@@ -34,6 +35,7 @@ func TestPollUntil_ReturnsLastNonTimeoutError(t *testing.T) {
 			}
 			return nil
 		})
+
 		if took := time.Since(start); err != nil || took > 1100*time.Millisecond {
 			t.Errorf("got %v after %s", err, took)
 		}
@@ -73,6 +75,7 @@ func TestPollUntil_RetriesAfterHungPoll(t *testing.T) {
 			<-time.After(5 * time.Second)
 			return errors.New("no answer")
 		})
+
 		if took := time.Since(start); err != nil || took > 12*time.Second {
 			t.Errorf("got %v after %s", err, took)
 		}
@@ -88,6 +91,7 @@ func TestHolds(t *testing.T) {
 		takes time.Duration
 		err   error
 	}
+
 	violated := errors.New("violated")
 	for name, tc := range map[string]struct {
 		first, later poll
@@ -134,6 +138,7 @@ func TestPool(t *testing.T) {
 	}
 	var both sync.WaitGroup
 	both.Add(2)
+
 	t.Run("AtOnce", func(t *testing.T) {
 		for _, name := range []string{"A", "B"} {
 			t.Run(name, func(t *testing.T) {
@@ -143,6 +148,7 @@ func TestPool(t *testing.T) {
 			})
 		}
 	})
+
 	t.Run("Later", func(t *testing.T) {
 		t.Run("C", func(t *testing.T) { p.Acquire(t) })
 	})

@@ -128,6 +128,7 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 	if d != nil || err != nil {
 		return d, err
 	}
+
 	d = &ClusterPair{features: features{Metrics: o.Metrics, Tunnel: o.Tunnel}}
 	if o.Debug {
 		if d.Debug, err = freeAddresses(ctx, East, West); err != nil {
@@ -142,6 +143,7 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var clusters []lab.ClusterOptions
 	for _, name := range []string{East, West} {
 		clusters = append(clusters, lab.ClusterOptions{
@@ -153,6 +155,7 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 			c.ServiceCIDR = "10.200.0.0/16"
 		}
 	}
+
 	d.Lab, err = lab.Up(ctx, lab.Options{Progress: o.Progress, InCluster: o.InCluster, Serve: o.Serve, Clusters: clusters})
 	if err != nil {
 		return nil, err
@@ -243,6 +246,7 @@ func (d *ClusterPair) start(ctx context.Context, o Options) error {
 			return err
 		}
 	}
+
 	err := d.Lab.StartSpillway(ctx, lab.SpillwayOptions{
 		Binary: filepath.Join(d.binDir, "spillwayd"), CLI: filepath.Join(d.binDir, "spillway"), ArgsFor: d.extraArgs(o), Agents: o.Tunnel,
 		InCluster: o.InCluster, Values: o.Values,
@@ -256,6 +260,7 @@ func (d *ClusterPair) start(ctx context.Context, o Options) error {
 	if err := d.Peer(ctx); err != nil {
 		return err
 	}
+
 	if o.Tunnel {
 		err = d.waitForTunnel(ctx)
 	}
@@ -276,6 +281,7 @@ func (d *ClusterPair) connect(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	nodes, err := d.Home.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: "!" + v1alpha1.LabelPeer})
 	if err != nil {
 		return err
@@ -283,6 +289,7 @@ func (d *ClusterPair) connect(ctx context.Context) (err error) {
 	if len(nodes.Items) == 0 {
 		return errors.New("home has no node")
 	}
+
 	d.Node = nodes.Items[0].Name
 	return nil
 }
@@ -294,6 +301,7 @@ func (d *ClusterPair) waitForTunnel(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		if err := PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error {
 			p, err := peerings.Get(ctx, peer, metav1.GetOptions{})
 			if err != nil {
@@ -308,6 +316,7 @@ func (d *ClusterPair) waitForTunnel(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -319,6 +328,7 @@ func (d *ClusterPair) Peer(ctx context.Context, flags ...string) error {
 			flags...)...); err != nil {
 		return fmt.Errorf("peer: %w\n%s", err, out)
 	}
+
 	for _, kube := range []kubernetes.Interface{d.Home, d.Provider} {
 		if err := PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error { return checkNodesReady(ctx, kube) }); err != nil {
 			return err
@@ -348,6 +358,7 @@ func checkNodesReady(ctx context.Context, kube kubernetes.Interface) error {
 	if err != nil {
 		return err
 	}
+
 	for _, n := range nodes.Items {
 		for _, taint := range n.Spec.Taints {
 			if taint.Key == corev1.TaintNodeNotReady {
@@ -366,9 +377,11 @@ func (d *ClusterPair) CreateNamespace(ctx context.Context, name string) error {
 	if _, err := d.Home.CoreV1().Namespaces().Create(ctx, ns, metav1.CreateOptions{}); err != nil {
 		return err
 	}
+
 	d.mu.Lock()
 	d.namespaces = append(d.namespaces, name)
 	d.mu.Unlock()
+
 	return PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error {
 		_, err := d.Home.CoreV1().ServiceAccounts(name).Get(ctx, "default", metav1.GetOptions{})
 		return err
@@ -383,6 +396,7 @@ func (d *ClusterPair) TenantNamespace(ctx context.Context, local string) (string
 		if err != nil {
 			return err
 		}
+
 		for _, ns := range list.Items {
 			if ns.Annotations[v1alpha1.AnnotationOriginNamespace] == local {
 				remote = ns.Name

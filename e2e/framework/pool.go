@@ -33,6 +33,7 @@ func (p *Pool[T]) Acquire(t testing.TB) T {
 	if test, ok := t.(*testing.T); ok {
 		test.Parallel()
 	}
+
 	w, err := p.take(context.WithoutCancel(t.Context()))
 	if err != nil {
 		t.Fatal(err)
@@ -69,11 +70,13 @@ func (p *Pool[T]) Main(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+
 	code := m.Run()
 	var errs []error
 	for _, w := range p.free {
 		errs = append(errs, p.Down(context.Background(), w))
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

@@ -50,6 +50,7 @@ func NewQueueMetricServer(ctx context.Context, kube kubernetes.Interface) (*Queu
 	if err != nil {
 		return nil, errors.Join(err, q.Close(ctx))
 	}
+
 	group, version, _ := strings.Cut(queueAPI, "/")
 	registration, err := json.Marshal(map[string]any{
 		"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": map[string]any{"name": version + "." + group},
@@ -64,6 +65,7 @@ func NewQueueMetricServer(ctx context.Context, kube kubernetes.Interface) (*Queu
 	if err != nil {
 		return nil, errors.Join(err, q.Close(ctx))
 	}
+
 	return q, PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error {
 		return kube.Discovery().RESTClient().Get().AbsPath("/apis/" + queueAPI).Do(ctx).Error()
 	})
@@ -79,10 +81,12 @@ func (q *QueueMetricServer) Close(ctx context.Context) error {
 	if apierrors.IsNotFound(unregisterErr) {
 		unregisterErr = nil
 	}
+
 	err := q.kube.CoreV1().Services(metav1.NamespaceSystem).Delete(ctx, queueService, metav1.DeleteOptions{})
 	if apierrors.IsNotFound(err) {
 		err = nil
 	}
+
 	q.server.Close()
 	return errors.Join(unregisterErr, err)
 }
@@ -95,6 +99,7 @@ func (q *QueueMetricServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		APIResources: []metav1.APIResource{{Name: QueueMetric, Namespaced: true, Kind: "ExternalMetricValueList",
 			Verbs: metav1.Verbs{"get"}}},
 	}
+
 	if strings.HasSuffix(r.URL.Path, "/"+QueueMetric) {
 		response = map[string]any{
 			"kind": "ExternalMetricValueList", "apiVersion": queueAPI, "metadata": map[string]any{},

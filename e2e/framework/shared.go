@@ -44,11 +44,13 @@ func (s *SharedFixture[T]) Main(m *testing.M) int {
 	if !s.started {
 		return code
 	}
+
 	start := time.Now()
 	if err := s.Down(context.Background(), s.fixture); err != nil {
 		fmt.Fprintln(os.Stderr, errors.Join(errors.New("tear down the shared fixture"), err))
 		return 1
 	}
+
 	fmt.Fprintf(os.Stderr, "torn down in %s\n", time.Since(start).Round(time.Millisecond))
 	return code
 }

@@ -45,6 +45,7 @@ func attachShared(ctx context.Context, o Options) (*ClusterPair, error) {
 	if name == "" || o.InCluster || o.Storage || o.Policies || o.Nodes > 1 || o.ArgsFor != nil {
 		return nil, nil
 	}
+
 	d := &ClusterPair{shared: true}
 	var err error
 	if d.binDir, err = lab.BuildSpillway(ctx, o.Progress); err != nil {
@@ -53,6 +54,7 @@ func attachShared(ctx context.Context, o Options) (*ClusterPair, error) {
 	if d.Lab, err = lab.Attach(name); err != nil {
 		return nil, err
 	}
+
 	text, err := os.ReadFile(d.featuresFile())
 	if err != nil {
 		return nil, fmt.Errorf("read features of the shared pair: %w", err)
@@ -63,6 +65,7 @@ func attachShared(ctx context.Context, o Options) (*ClusterPair, error) {
 	if (o.Metrics && !d.Metrics) || (o.Debug && d.Debug == nil) || o.Tunnel != d.Tunnel {
 		return nil, fmt.Errorf("the shared pair does not match the requested options: it has %+v", d.features)
 	}
+
 	return d, d.connect(ctx)
 }
 
@@ -82,6 +85,7 @@ func Attach(ctx context.Context, name string, progress io.Writer) (d *ClusterPai
 	if err := d.upgrade(ctx); err != nil {
 		return nil, err
 	}
+
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
@@ -97,10 +101,12 @@ func (d *ClusterPair) upgrade(ctx context.Context) error {
 	if err := d.Lab.LoadSpillway(ctx, lab.SpillwayOptions{}); err != nil {
 		return err
 	}
+
 	binary, err := os.ReadFile(filepath.Join(d.binDir, lab.Spillwayd))
 	if err != nil {
 		return err
 	}
+
 	annotation := fmt.Sprintf("controller.podAnnotations.binary=sha256-%x", sha256.Sum256(binary))
 	for _, cluster := range []string{East, West} {
 		if out, err := d.Spillway(ctx, "upgrade", "--context", cluster, "--set", annotation); err != nil {

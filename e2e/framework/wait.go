@@ -43,6 +43,7 @@ func until(ctx context.Context, timeout, maxInterval time.Duration, condition fu
 	started := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	last := errors.New("timed out before the first poll")
 	for {
 		start := time.Now()
@@ -53,6 +54,7 @@ func until(ctx context.Context, timeout, maxInterval time.Duration, condition fu
 		if ctx.Err() == nil {
 			last = err
 		}
+
 		waited := time.Since(started)
 		delay := max(min(pollCostFactor*time.Since(start), maxPollCostDelay), min(waited/backoffDivisor(), maxInterval))
 		timer := time.NewTimer(max(minPollInterval, min(delay, (timeout-waited)/2)))
@@ -95,6 +97,7 @@ func Consistently(t testing.TB, duration time.Duration, description string, cond
 func holds(ctx context.Context, duration time.Duration, condition func(context.Context) error) (violation error) {
 	firstCtx, cancel := context.WithTimeout(ctx, firstPollTimeout)
 	defer cancel()
+
 	first := true
 	_ = until(ctx, duration, ShortOrLong(maxConsistentlyInterval, minPollInterval), func(ctx context.Context) error {
 		if first {
@@ -109,6 +112,7 @@ func holds(ctx context.Context, duration time.Duration, condition func(context.C
 				violation = err
 			}
 		}
+
 		if violation != nil {
 			return nil
 		}

@@ -45,6 +45,7 @@ func registerHangingWebhook(ctx context.Context, kube kubernetes.Interface, reso
 		case <-stopped:
 		}
 	}))
+
 	hooks := kube.AdmissionregistrationV1().ValidatingWebhookConfigurations()
 	stop = func() error {
 		err := hooks.Delete(context.WithoutCancel(ctx), hangingWebhookName, metav1.DeleteOptions{})
@@ -52,6 +53,7 @@ func registerHangingWebhook(ctx context.Context, kube kubernetes.Interface, reso
 		server.Close()
 		return err
 	}
+
 	caBundle := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	hook.Name = "silent.example.com"
 	hook.AdmissionReviewVersions = []string{"v1"}

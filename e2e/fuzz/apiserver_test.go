@@ -50,9 +50,11 @@ func TestAPIServer(t *testing.T) {
 	if run.accepted.Load()*100 < int64(o.pods)*minAcceptedPercent {
 		t.Errorf("home accepted only %d of %d pods", run.accepted.Load(), o.pods)
 	}
+
 	for _, r := range run.mostFrequent() {
 		t.Logf("home rejected %d pods, such as pod %d: %s", r.count, r.pod, r.message)
 	}
+
 	t.Logf("this API server drops %q; TestRules covers them", run.droppedFields())
 	for _, failure := range run.failures {
 		t.Error(failure)
@@ -71,6 +73,7 @@ func startCluster(t *testing.T) kubernetes.Interface {
 			t.Error(err)
 		}
 	})
+
 	config := l.Cluster("fuzz").Config()
 	config.ContentType = runtime.ContentTypeProtobuf
 	config.WarningHandler = rest.NoWarnings{}
@@ -81,6 +84,7 @@ func startCluster(t *testing.T) kubernetes.Interface {
 	if err := createPrerequisites(t.Context(), kube); err != nil {
 		t.Fatal(err)
 	}
+
 	return kube
 }
 
@@ -92,6 +96,7 @@ func createPrerequisites(ctx context.Context, kube kubernetes.Interface) error {
 			metav1.CreateOptions{})
 		errs = append(errs, err)
 	}
+
 	_, err := kube.CoreV1().ServiceAccounts(homeNamespace).Create(ctx,
 		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: accountName}}, metav1.CreateOptions{})
 	errs = append(errs, err)
@@ -105,12 +110,14 @@ func createPrerequisites(ctx context.Context, kube kubernetes.Interface) error {
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return fmt.Errorf("create prerequisites: %w", err)
 	}
+
 	return wait.PollUntilContextTimeout(ctx, 50*time.Millisecond, time.Minute, true, func(ctx context.Context) (bool, error) {
 		for _, namespace := range []string{homeNamespace, tenantNamespace} {
 			if _, err := kube.CoreV1().ServiceAccounts(namespace).Get(ctx, "default", metav1.GetOptions{}); err != nil {
 				return false, nil
 			}
 		}
+
 		class := runtimeClass
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: homeNamespace, Name: "first"}, Spec: corev1.PodSpec{
 			Containers:         []corev1.Container{{Name: "main", Image: "image"}},
@@ -169,6 +176,7 @@ func (r *runner) checkPod(ctx context.Context, i uint64) {
 		r.recordRejection(i, err)
 		return
 	}
+
 	r.accepted.Add(1)
 	recordFields(&r.sent, pod)
 	recordFields(&r.kept, local)
@@ -176,6 +184,7 @@ func (r *runner) checkPod(ctx context.Context, i uint64) {
 	for _, violation := range violations(local, twin, r.denied) {
 		r.recordFailure("pod %d: %s", i, violation)
 	}
+
 	created, err := dryRunCreate(ctx, r.kube, twin)
 	if err != nil {
 		r.recordFailure("pod %d: the provider rejected the twin: %v", i, err)

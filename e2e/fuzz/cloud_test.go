@@ -115,6 +115,7 @@ func (g *generator) azureDisk() *corev1.AzureDiskVolumeSource {
 		CachingMode: maybe(g, 50, func() corev1.AzureDataDiskCachingMode {
 			return pick(g, corev1.AzureDataDiskCachingNone, corev1.AzureDataDiskCachingReadOnly)
 		})}
+
 	if g.bool() {
 		kind := corev1.AzureManagedDisk
 		v.Kind = &kind

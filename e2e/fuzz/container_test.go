@@ -28,6 +28,7 @@ func (b *podBuilder) container(name string) corev1.Container {
 		TerminationMessagePolicy: pick(g, "", corev1.TerminationMessageReadFile, corev1.TerminationMessageFallbackToLogsOnError),
 		Stdin:                    g.chance(10), StdinOnce: g.chance(10), TTY: g.chance(10),
 	}
+
 	b.addMounts(&c)
 	if g.chance(30) {
 		c.ResizePolicy = []corev1.ContainerResizePolicy{{ResourceName: corev1.ResourceCPU, RestartPolicy: corev1.NotRequired},
@@ -73,6 +74,7 @@ func (b *podBuilder) addProbesAndHooks(c *corev1.Container) {
 		c.ReadinessProbe.TerminationGracePeriodSeconds = nil
 		c.ReadinessProbe.SuccessThreshold = g.Int32N(4)
 	}
+
 	c.Lifecycle = maybe(g, 40, func() corev1.Lifecycle {
 		l := corev1.Lifecycle{PostStart: maybe(g, 50, b.hook), PreStop: maybe(g, 50, b.hook)}
 		if b.os != nil {
@@ -114,6 +116,7 @@ func (b *podBuilder) resources() corev1.ResourceRequirements {
 		r.Requests[corev1.ResourceCPU] = g.quantity(1, 500, "m")
 		r.Requests[corev1.ResourceMemory] = g.quantity(0, 500, "Mi")
 	}
+
 	if g.chance(50) {
 		r.Limits[corev1.ResourceCPU] = g.quantity(500, 1500, "m")
 		r.Limits[corev1.ResourceMemory] = g.quantity(500, 1000, "Mi")
@@ -121,6 +124,7 @@ func (b *podBuilder) resources() corev1.ResourceRequirements {
 			r.Limits["hugepages-2Mi"] = g.quantity(2, 2, "Mi")
 		}
 	}
+
 	if g.chance(20) {
 		r.Requests[corev1.ResourceEphemeralStorage] = g.quantity(1, 9,
 			"Mi")
@@ -129,6 +133,7 @@ func (b *podBuilder) resources() corev1.ResourceRequirements {
 	if g.chance(10) {
 		r.Limits["example.com/gpu"] = g.quantity(1, 3, "")
 	}
+
 	for _, claim := range b.resourceClaims {
 		if g.chance(40) {
 			r.Claims = append(r.Claims, corev1.ResourceClaim{Name: claim, Request: pick(g, "", "gpu")})
@@ -155,6 +160,7 @@ func (b *podBuilder) env() corev1.EnvVar {
 		e.Value = g.text()
 		return e
 	}
+
 	from := oneOf(g,
 		func(f *corev1.EnvVarSource) {
 			f.FieldRef = g.field("metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName",
@@ -181,6 +187,7 @@ func (b *podBuilder) env() corev1.EnvVar {
 	if from != (corev1.EnvVarSource{}) {
 		e.ValueFrom = &from
 	}
+
 	return e
 }
 
@@ -215,6 +222,7 @@ func (b *podBuilder) mount(volume string, security *corev1.SecurityContext) core
 	case 1:
 		m.SubPathExpr = "$(HOME)/x"
 	}
+
 	if m.ReadOnly && g.chance(30) {
 		mode := pick(g, corev1.RecursiveReadOnlyDisabled, corev1.RecursiveReadOnlyEnabled, corev1.RecursiveReadOnlyIfPossible)
 		m.RecursiveReadOnly = &mode
@@ -225,5 +233,6 @@ func (b *podBuilder) mount(volume string, security *corev1.SecurityContext) core
 		}
 		m.MountPropagation = &mode
 	}
+
 	return m
 }

@@ -57,6 +57,7 @@ func TestCoverage(t *testing.T) {
 		walkValue(reflect.ValueOf(pod.ObjectMeta), note)
 		walkValue(reflect.ValueOf(pod.Spec), note)
 	}
+
 	seen := map[reflect.Type]bool{}
 	missing := func(key string, _ reflect.Value) bool {
 		_, exempt := except[key]
@@ -68,6 +69,7 @@ func TestCoverage(t *testing.T) {
 		}
 		return !exempt
 	}
+
 	walkType(reflect.TypeFor[corev1.Pod]().Field(1).Type, seen, missing) // metadata
 	walkType(reflect.TypeFor[corev1.PodSpec](), seen, missing)
 }

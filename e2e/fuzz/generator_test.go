@@ -65,6 +65,7 @@ func (g *generator) selector() *metav1.LabelSelector {
 	if g.chance(70) {
 		s.MatchLabels = g.labels()
 	}
+
 	if g.chance(50) {
 		s.MatchExpressions = []metav1.LabelSelectorRequirement{
 			{Key: "expr-1", Operator: pick(g, metav1.LabelSelectorOpIn, metav1.LabelSelectorOpNotIn), Values: []string{"x", "y"}},

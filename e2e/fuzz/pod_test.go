@@ -44,13 +44,16 @@ func newPod(seed, i uint64) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: b.meta()}
 	spec := &pod.Spec
 	spec.Volumes = b.volumes
+
 	spec.Containers = []corev1.Container{b.mainContainer("main")}
 	for _, name := range some(b.generator, 3, func() string { return b.name(pick(b.generator, "more", strings.Repeat("m", 60))) }) {
 		spec.Containers = append(spec.Containers, b.mainContainer(name))
 	}
+
 	for _, name := range some(b.generator, 3, func() string { return b.name("init") }) {
 		spec.InitContainers = append(spec.InitContainers, b.initContainer(name))
 	}
+
 	b.setLifecycle(spec)
 	b.setIdentity(spec)
 	b.setHostNamespaces(spec)
@@ -75,6 +78,7 @@ func newPodBuilder(g *generator) *podBuilder {
 		b.appArmorAnnotation = g.chance(10)
 		b.os = maybe(g, 40, func() corev1.PodOS { return corev1.PodOS{Name: corev1.Linux} })
 	}
+
 	b.volumes = some(g, 6, g.volume)
 	b.resourceClaims = some(g, 2, func() string { return g.name("claim") })
 	return b
@@ -88,6 +92,7 @@ func (b *podBuilder) meta() metav1.ObjectMeta {
 		m.Name = ""
 		m.GenerateName = "pod-"
 	}
+
 	if g.chance(80) {
 		m.Labels = g.labels()
 		for _, key := range []string{"generation", "shard", "spillway.dev/origin", corev1.LabelTopologyZone} {
@@ -96,6 +101,7 @@ func (b *podBuilder) meta() metav1.ObjectMeta {
 			}
 		}
 	}
+
 	m.Annotations = map[string]string{}
 	for _, key := range []string{
 		"example.com/note", corev1.LastAppliedConfigAnnotation, "kubernetes.io/limit-ranger", "kubernetes.io/config.source",
@@ -105,6 +111,7 @@ func (b *podBuilder) meta() metav1.ObjectMeta {
 			m.Annotations[key] = g.text()
 		}
 	}
+
 	if g.chance(20) {
 		m.Annotations[corev1.PodDeletionCost] = "-7"
 	}
@@ -115,6 +122,7 @@ func (b *podBuilder) meta() metav1.ObjectMeta {
 	if g.chance(30) {
 		m.Finalizers = []string{"example.com/hold"}
 	}
+
 	m.OwnerReferences = some(g, 2, func() metav1.OwnerReference {
 		return metav1.OwnerReference{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: g.name("rs"), UID: "a-b-c",
 			BlockOwnerDeletion: maybe(g, 30, g.bool)}
@@ -130,10 +138,12 @@ func (b *podBuilder) setLifecycle(spec *corev1.PodSpec) {
 	if b.grace != 30 || g.bool() {
 		spec.TerminationGracePeriodSeconds = &b.grace
 	}
+
 	spec.ActiveDeadlineSeconds = maybe(g, 20, func() int64 { return int64(g.between(1, 1<<31-1)) })
 	spec.ReadinessGates = some(g, 2, func() corev1.PodReadinessGate {
 		return corev1.PodReadinessGate{ConditionType: pick[corev1.PodConditionType](g, "example.com/gate", "Ready2")}
 	})
+
 	for i, name := range b.resourceClaims {
 		c := corev1.PodResourceClaim{Name: name}
 		object := fmt.Sprint("device-", i)
@@ -144,6 +154,7 @@ func (b *podBuilder) setLifecycle(spec *corev1.PodSpec) {
 		}
 		spec.ResourceClaims = append(spec.ResourceClaims, c)
 	}
+
 	if g.chance(20) {
 		high := int32(priorityValue)
 		policy := corev1.PreemptLowerPriority
@@ -151,6 +162,7 @@ func (b *podBuilder) setLifecycle(spec *corev1.PodSpec) {
 		spec.Priority = &high
 		spec.PreemptionPolicy = &policy
 	}
+
 	if g.chance(20) {
 		name := runtimeClass
 		spec.RuntimeClassName = &name
@@ -179,10 +191,12 @@ func (b *podBuilder) setHostNamespaces(spec *corev1.PodSpec) {
 	if b.hostProcess { // otherwise every container would have to set it
 		percent = 100
 	}
+
 	spec.SecurityContext = maybe(g, percent, b.podSecurity)
 	if b.windows {
 		return
 	}
+
 	if b.userNamespace {
 		no := false
 		spec.HostUsers = &no
@@ -191,6 +205,7 @@ func (b *podBuilder) setHostNamespaces(spec *corev1.PodSpec) {
 		spec.HostIPC = g.chance(20)
 		spec.HostUsers = maybe(g, 20, func() bool { return true })
 	}
+
 	if !spec.HostPID {
 		spec.ShareProcessNamespace = maybe(g, 40, g.bool)
 	}
@@ -205,10 +220,12 @@ func (b *podBuilder) setNetwork(spec *corev1.PodSpec) {
 	if !b.hostNetwork && (spec.SetHostnameAsFQDN == nil || !*spec.SetHostnameAsFQDN) {
 		spec.HostnameOverride = maybe(g, 30, func() string { return "other.example.com" })
 	}
+
 	spec.EnableServiceLinks = maybe(g, 40, g.bool)
 	spec.HostAliases = some(g, 2, func() corev1.HostAlias {
 		return corev1.HostAlias{IP: pick(g, "192.0.2.7", "2001:db8::7"), Hostnames: []string{"a.example.com", "b"}}
 	})
+
 	spec.DNSPolicy = pick(g, "", corev1.DNSClusterFirst, corev1.DNSClusterFirstWithHostNet, corev1.DNSDefault, corev1.DNSNone)
 	if spec.DNSPolicy == corev1.DNSNone || g.chance(30) {
 		spec.DNSConfig = &corev1.PodDNSConfig{Nameservers: []string{"192.0.2.53", "2001:db8::53"},
@@ -224,6 +241,7 @@ func (b *podBuilder) setPodResources(spec *corev1.PodSpec) {
 	if b.windows || !b.chance(20) {
 		return
 	}
+
 	g := b.generator
 	spec.Resources = &corev1.ResourceRequirements{
 		Requests: corev1.ResourceList{corev1.ResourceCPU: g.quantity(30, 40, ""), corev1.ResourceMemory: g.quantity(30, 40, "Gi")},

@@ -15,6 +15,7 @@ func (b *podBuilder) probe() corev1.Probe {
 		SuccessThreshold: g.Int32N(2), FailureThreshold: g.Int32N(9),
 		TerminationGracePeriodSeconds: maybe(g, 30, func() int64 { return int64(g.between(1, 60)) }),
 	}
+
 	p.ProbeHandler = oneOf(g,
 		func(h *corev1.ProbeHandler) { h.Exec = g.exec() },
 		func(h *corev1.ProbeHandler) { h.HTTPGet = g.httpGet() },

@@ -45,12 +45,14 @@ func deniedFields(t *testing.T) map[string]bool {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	denied := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
 		if cells := strings.Split(line, "|"); len(cells) >= 5 && strings.TrimSpace(cells[2]) == "dropped" {
 			denied[strings.TrimSpace(cells[1])] = true
 		}
 	}
+
 	if len(denied) < 20 {
 		t.Fatalf("fields.md lists only %d dropped fields: has its format changed?", len(denied))
 	}
@@ -112,6 +114,7 @@ func referenceViolations(local, twin *corev1.Pod) []string {
 			}
 		}
 	}
+
 	walkStrings(reflect.ValueOf(withoutHomeSearch(twin)), func(text string) {
 		switch {
 		case strings.HasPrefix(text, configMapPrefix) && !slices.Contains(twinMaps, text),
@@ -121,6 +124,7 @@ func referenceViolations(local, twin *corev1.Pod) []string {
 			messages = append(messages, fmt.Sprintf("the twin's spec names home's namespace: %q", text))
 		}
 	})
+
 	for key, value := range twin.Annotations {
 		if key != v1alpha1.AnnotationOriginNamespace && strings.Contains(value, homeNamespace) {
 			messages = append(messages, fmt.Sprintf("annotation %s names home's namespace", key))
@@ -136,6 +140,7 @@ func withoutHomeSearch(twin *corev1.Pod) corev1.PodSpec {
 	if name := spec.HostnameOverride; name != nil && strings.HasSuffix(*name, "."+homeNamespace+".svc.cluster.local") {
 		spec.HostnameOverride = nil
 	}
+
 	dns := spec.DNSConfig
 	if spec.DNSPolicy == corev1.DNSNone && dns != nil && len(dns.Searches) > 0 && dns.Nameservers[0] == homeNameserver &&
 		dns.Searches[0] == homeNamespace+".svc.cluster.local" {

@@ -15,6 +15,7 @@ func (g *generator) setScheduling(spec *corev1.PodSpec) {
 	if g.chance(30) {
 		spec.NodeSelector = map[string]string{g.nodeKey(): "amd64", g.nodeKey(): pick(g, "linux", "")}
 	}
+
 	spec.Affinity = maybe(g, 50, func() corev1.Affinity {
 		return corev1.Affinity{NodeAffinity: maybe(g, 60, g.nodeAffinity), PodAffinity: maybe(g, 60, g.podAffinity),
 			PodAntiAffinity: maybe(g, 60, func() corev1.PodAntiAffinity { return corev1.PodAntiAffinity(g.podAffinity()) })}
@@ -22,6 +23,7 @@ func (g *generator) setScheduling(spec *corev1.PodSpec) {
 	spec.Tolerations = some(g, 5, g.toleration)
 	spec.TopologySpreadConstraints = g.spread()
 	spec.SchedulerName = pick(g, "", corev1.DefaultSchedulerName, "their-scheduler")
+
 	switch g.IntN(10) {
 	case 0:
 		spec.NodeName = nodeName
@@ -86,6 +88,7 @@ func (g *generator) podTerm() corev1.PodAffinityTerm {
 	case 2:
 		t.NamespaceSelector = g.selector()
 	}
+
 	if g.chance(80) {
 		t.LabelSelector = g.selector()
 		t.MatchLabelKeys, t.MismatchLabelKeys = g.labelKeys()
@@ -117,6 +120,7 @@ func (g *generator) toleration() corev1.Toleration {
 	if t.Effect == corev1.TaintEffectNoExecute {
 		t.TolerationSeconds = maybe(g, 50, func() int64 { return pick[int64](g, 300, 0, -1, 9000) })
 	}
+
 	return t
 }
 
@@ -126,6 +130,7 @@ func (g *generator) spread() []corev1.TopologySpreadConstraint {
 		key    string
 		action corev1.UnsatisfiableConstraintAction
 	}
+
 	seen := map[kind]bool{}
 	var list []corev1.TopologySpreadConstraint
 	for _, c := range some(g, 5, g.spreadConstraint) {
@@ -151,5 +156,6 @@ func (g *generator) spreadConstraint() corev1.TopologySpreadConstraint {
 		c.LabelSelector = g.selector()
 		c.MatchLabelKeys, _ = g.labelKeys()
 	}
+
 	return c
 }

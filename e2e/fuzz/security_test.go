@@ -46,6 +46,7 @@ func (b *podBuilder) podSecurity() corev1.PodSecurityContext {
 		o := b.windowsOptions()
 		return corev1.PodSecurityContext{WindowsOptions: &o, RunAsNonRoot: maybe(g, 30, g.bool)}
 	}
+
 	c := corev1.PodSecurityContext{
 		SELinuxOptions: maybe(g, 30, g.seLinux), RunAsUser: maybe(g, 40, g.id), RunAsGroup: maybe(g, 40, g.id),
 		RunAsNonRoot:       maybe(g, 40, g.bool),
@@ -60,6 +61,7 @@ func (b *podBuilder) podSecurity() corev1.PodSecurityContext {
 			return corev1.SELinuxChangePolicyRecursive // MountOption needs a feature gate
 		}),
 	}
+
 	if !b.appArmorAnnotation {
 		c.AppArmorProfile = maybe(g, 40, g.appArmor)
 	}
@@ -76,6 +78,7 @@ func (b *podBuilder) containerSecurity() corev1.SecurityContext {
 		o := b.windowsOptions()
 		return corev1.SecurityContext{WindowsOptions: &o, RunAsNonRoot: maybe(g, 30, g.bool)}
 	}
+
 	c := corev1.SecurityContext{
 		Privileged: maybe(g, 40, g.bool), SELinuxOptions: maybe(g, 30, g.seLinux), RunAsUser: maybe(g, 40, g.id),
 		RunAsGroup:   maybe(g, 40, g.id),
@@ -90,6 +93,7 @@ func (b *podBuilder) containerSecurity() corev1.SecurityContext {
 			return corev1.DefaultProcMount
 		}),
 	}
+
 	if !b.appArmorAnnotation {
 		c.AppArmorProfile = maybe(g, 40, g.appArmor)
 	}

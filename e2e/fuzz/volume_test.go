@@ -40,6 +40,7 @@ func (g *generator) volume() corev1.Volume {
 	default:
 		v.VolumeSource = g.externalVolume()
 	}
+
 	return v
 }
 
@@ -154,6 +155,7 @@ func (g *generator) trustBundle() *corev1.ClusterTrustBundleProjection {
 		b.Name = &name
 		return b
 	}
+
 	signer := "example.com/signer"
 	b.SignerName = &signer
 	if g.bool() {
@@ -168,6 +170,7 @@ func (g *generator) claimTemplate() *corev1.PersistentVolumeClaimTemplate {
 	if g.bool() {
 		t.ObjectMeta = metav1.ObjectMeta{Labels: g.labels(), Annotations: map[string]string{"example.com/note": g.text()}}
 	}
+
 	t.Spec = corev1.PersistentVolumeClaimSpec{
 		AccessModes: []corev1.PersistentVolumeAccessMode{pick(g, corev1.ReadWriteOnce, corev1.ReadOnlyMany,
 			corev1.ReadWriteMany, corev1.ReadWriteOncePod)},
@@ -179,12 +182,14 @@ func (g *generator) claimTemplate() *corev1.PersistentVolumeClaimTemplate {
 		}),
 		VolumeAttributesClassName: maybe(g, 30, func() string { return "gold" }),
 	}
+
 	if g.chance(30) {
 		t.Spec.Selector = g.selector()
 	}
 	if g.chance(30) {
 		t.Spec.Resources.Limits = corev1.ResourceList{corev1.ResourceStorage: g.quantity(9, 20, "Gi")}
 	}
+
 	group := "snapshot.storage.k8s.io"
 	switch g.IntN(4) {
 	case 0:

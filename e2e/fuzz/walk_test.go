@@ -46,6 +46,7 @@ func walkType(t reflect.Type, seen map[reflect.Type]bool, f visitFunc) {
 		if seen[t] {
 			return
 		}
+
 		seen[t] = true
 		for i := range t.NumField() {
 			field := t.Field(i)

@@ -146,6 +146,7 @@ func (f *fixture) startLoad(cluster, namespace, control string) (check func()) {
 	f.eventually(cluster, "-n "+namespace+" exec probe -- /app get http://web.shop", "")
 	f.eventually(cluster, "-n "+namespace+" exec probe -- /app get "+control, "")
 	f.startPod(cluster, namespace, "load", "--", "load", "http://web.shop", "10", "20s", control)
+
 	return func() {
 		f.Helper()
 		var requests *load.Collector
@@ -158,6 +159,7 @@ func (f *fixture) startLoad(cluster, namespace, control string) (check func()) {
 			}
 			return nil
 		})
+
 		sum := requests.Since(time.Time{})
 		f.Logf("requests from %s in %s: %s %s", namespace, cluster, sum, sum.DescribeSlow())
 		if sum.OK == 0 || sum.Failed > 0 || len(sum.Stalled()) > 0 {

@@ -122,6 +122,7 @@ func (f *fixture) expectRows(acknowledged []string) {
 	if lost := slices.DeleteFunc(slices.Clone(acknowledged), func(id string) bool { return slices.Contains(rows, id) }); len(lost) > 0 {
 		f.Errorf("DATA LOSS: the rows %v were acknowledged", lost)
 	}
+
 	runs := strings.Fields(f.kubectl(cloud, psql, "SELECT job FROM runs ORDER BY job"))
 	f.Logf("the database has all %d acknowledged rows, and %d runs of the CronJob", len(acknowledged), len(runs))
 	if len(runs) == 0 || len(slices.Compact(slices.Clone(runs))) != len(runs) {
@@ -133,11 +134,13 @@ func (f *fixture) expectRows(acknowledged []string) {
 func (f *fixture) killWhileDatabaseIsDown() {
 	ctx, kill := context.WithCancel(f.Context())
 	defer kill()
+
 	ended := make(chan error)
 	go func() {
 		_, err := f.RunCLI(ctx, timeout, home, strings.Fields(handover("start", "shop"))...)
 		ended <- err
 	}()
+
 	for {
 		select {
 		case err := <-ended:
@@ -215,11 +218,13 @@ func (f *fixture) failToStartNatively() {
 	f.kubectl(home, "-n queue rollout status statefulset/queue --timeout 4m")
 	text, err := os.ReadFile("testdata/queue.yaml")
 	f.check(err)
+
 	with := func(old, replacement string) string {
 		file := filepath.Join(f.TempDir(), "queue.yaml")
 		f.check(os.WriteFile(file, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
 		return handover("start", "queue") + " --timeout 30s -f " + file
 	}
+
 	f.expectRefusal(with("containers:", "priorityClassName: gold\n      containers:"), "the cloud rejects statefulset/queue", "gold", "Nothing was changed")
 	f.expectRefusal(with("[serve]", "[serve], readinessProbe: {tcpSocket: {port: 1}}"), "queue-0 to be Ready in the cloud", "was rolled back")
 	f.kubectl(home, "-n queue wait --timeout 0 --for condition=Ready pod/queue-0")

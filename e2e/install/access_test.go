@@ -27,18 +27,21 @@ func (env *testEnv) metricsRequireAuth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address := ""
 	for _, a := range node.Status.Addresses {
 		if a.Type == corev1.NodeInternalIP && address == "" {
 			address = a.Address
 		}
 	}
+
 	agent := net.JoinHostPort(address, "9640")
 	pods, err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(t.Context(),
 		metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
 	if err != nil || len(pods.Items) == 0 {
 		t.Fatalf("no controller pod: %v", err)
 	}
+
 	controller := net.JoinHostPort(pods.Items[0].Status.PodIP, "9641")
 	reader := env.serviceAccountToken(t, lab.AgentNamespace, "spillway-report")
 	unauthorized := env.serviceAccountToken(t,
@@ -63,6 +66,7 @@ func (env *testEnv) metricsRequireAuth(t *testing.T) {
 			}
 		})
 	}
+
 	out := env.spillway(t, "doctor", awayName, "--context", homeName, "--remote-context", awayName)
 	if !strings.Contains(out, "✓ agents") || !strings.Contains(out, "All checked hops work.") {
 		t.Errorf("unexpected doctor output:\n%s", out)
@@ -92,6 +96,7 @@ func (env *testEnv) getFromNode(t *testing.T, node, url, token string) (status i
 			return env.lab.RealNodes().Dial(ctx, node, address)
 		},
 	}}
+
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -99,11 +104,13 @@ func (env *testEnv) getFromNode(t *testing.T, node, url, token string) (status i
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}
+
 	response, err := client.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)

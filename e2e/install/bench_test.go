@@ -46,6 +46,7 @@ func (env *testEnv) reportUsage(b *testing.B) {
 			pods["agent"] = pod
 		}
 	}
+
 	sample := func() (map[string]lab.ContainerUsage, time.Time) {
 		usage := map[string]lab.ContainerUsage{}
 		for role, pod := range pods {
@@ -56,10 +57,12 @@ func (env *testEnv) reportUsage(b *testing.B) {
 		}
 		return usage, time.Now()
 	}
+
 	before, began := sample()
 	framework.Sleep(b, framework.ShortOrLong(30*time.Second, time.Minute))
 	after, ended := sample()
 	b.ReportMetric(0, "ns/op")
+
 	for role, usage := range after {
 		b.ReportMetric(float64(usage.WorkingSet)/(1<<20), role+"-MiB")
 		b.ReportMetric(100*(usage.CPU-before[role].CPU).Seconds()/ended.Sub(began).Seconds(), role+"-%core")

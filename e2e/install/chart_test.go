@@ -68,6 +68,7 @@ func newChartEnv(t *testing.T) *chartEnv {
 	if testing.Short() {
 		t.Skip("starts an API server")
 	}
+
 	l, err := lab.Up(t.Context(), lab.Options{Clusters: []lab.ClusterOptions{{Name: "bare"}}})
 	if err != nil {
 		t.Fatal(err)
@@ -77,6 +78,7 @@ func newChartEnv(t *testing.T) *chartEnv {
 			t.Error(err)
 		}
 	})
+
 	env := &chartEnv{Cluster: l.Cluster("bare")}
 	config := env.Config()
 	disco, err := discovery.NewDiscoveryClientForConfig(config)
@@ -90,6 +92,7 @@ func newChartEnv(t *testing.T) *chartEnv {
 	if err == nil {
 		err = env.Apply(t.Context(), []byte(chartNamespaces))
 	}
+
 	for kind, version := range map[string]string{"ServiceMonitor": "v1", "PodMonitor": "v1", "PrometheusRule": "v1",
 		"ScrapeConfig": "v1alpha1"} {
 		if err == nil {
@@ -100,6 +103,7 @@ func newChartEnv(t *testing.T) *chartEnv {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return env
 }
 
@@ -121,6 +125,7 @@ func valueSets(t *testing.T) map[string]map[string]any {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	sets := map[string]map[string]any{"defaults": {}}
 	for _, file := range chart.Files {
 		name, isExample := strings.CutPrefix(file.Name, "examples/")
@@ -133,6 +138,7 @@ func valueSets(t *testing.T) map[string]map[string]any {
 		}
 		sets[name] = values
 	}
+
 	if len(sets) < 5 {
 		t.Fatalf("the chart has %d examples", len(sets)-1)
 	}
@@ -176,10 +182,12 @@ func (env *chartEnv) dryRun(ctx context.Context, m charts.Manifest) error {
 	if err != nil {
 		return err
 	}
+
 	resource := dynamic.ResourceInterface(env.objects.Resource(mapping.Resource))
 	if mapping.Scope.Name() == meta.RESTScopeNameNamespace {
 		resource = env.objects.Resource(mapping.Resource).Namespace(m.Namespace)
 	}
+
 	force := true
 	_, err = resource.Patch(ctx, m.Name, types.ApplyPatchType, []byte(m.Text), metav1.PatchOptions{
 		DryRun: []string{metav1.DryRunAll}, FieldManager: "chart-test", FieldValidation: metav1.FieldValidationStrict, Force: &force,
@@ -193,6 +201,7 @@ func (env *chartEnv) controllerIsAdmitted(t *testing.T) {
 	if err := env.Apply(t.Context(), charts.Join(render(t, nil))); err != nil {
 		t.Fatal(err)
 	}
+
 	err := wait.PollUntilContextTimeout(t.Context(), 100*time.Millisecond, waitTimeout, true, func(ctx context.Context) (bool, error) {
 		pods, err := env.kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx,
 			metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
@@ -213,12 +222,14 @@ func (env *chartEnv) agentsAreAdmitted(t *testing.T) {
 			}
 		}
 	}
+
 	pod := &corev1.Pod{ObjectMeta: agents.Spec.Template.ObjectMeta, Spec: agents.Spec.Template.Spec}
 	pod.Name = "agent"
 	dry := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
 	if _, err := env.kube.CoreV1().Pods(lab.AgentNamespace).Create(t.Context(), pod, dry); err != nil {
 		t.Errorf("the agent namespace rejects an agent pod: %v", err)
 	}
+
 	pod.Spec.ServiceAccountName = "spillwayd"
 	_, err := env.kube.CoreV1().Pods(lab.SpillwayNamespace).Create(t.Context(), pod, dry)
 	if !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), `violates PodSecurity "restricted`) {
@@ -233,6 +244,7 @@ func TestChart_FlagsExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	program := filepath.Join(dir, "spillwayd")
 	sets := valueSets(t)
 	sets["cleaning"] = map[string]any{"node": map[string]any{"clean": true}}
@@ -241,12 +253,14 @@ func TestChart_FlagsExist(t *testing.T) {
 			if m.Kind != "Deployment" && m.Kind != "DaemonSet" {
 				continue
 			}
+
 			var workload struct {
 				Spec struct{ Template corev1.PodTemplateSpec }
 			}
 			if err := yaml.Unmarshal([]byte(m.Text), &workload); err != nil {
 				t.Fatal(err)
 			}
+
 			args := append(workload.Spec.Template.Spec.Containers[0].Args, "--help")
 			if out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
 				t.Errorf("%s: spillwayd %s: %s", name, strings.Join(args, " "), out)

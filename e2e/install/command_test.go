@@ -49,10 +49,12 @@ func newCLIFixture(t *testing.T) *cliFixture {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
+
 	dir, err := lab.BuildSpillway(t.Context(), os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := lab.Up(t.Context(), lab.Options{Clusters: []lab.ClusterOptions{{Name: "east", Simulated: []lab.NodeGroup{{Count: 3}}}}})
 	if err != nil {
 		t.Fatal(err)
@@ -62,6 +64,7 @@ func newCLIFixture(t *testing.T) *cliFixture {
 			t.Error(err)
 		}
 	})
+
 	b := &cliFixture{t: t, cluster: l.Cluster("east"), program: filepath.Join(dir, "spillway"), config: l.Kubeconfig()}
 	if b.kube, err = kubernetes.NewForConfig(b.cluster.Config()); err != nil {
 		t.Fatal(err)
@@ -77,6 +80,7 @@ func (b *cliFixture) run(args ...string) (result commandResult, stderr string) {
 	cmd := exec.CommandContext(b.t.Context(), b.program, args...)
 	cmd.Stdout = &out
 	cmd.Stderr = &errs
+
 	err := cmd.Run()
 	if out.Len() > 0 {
 		if err := json.Unmarshal(out.Bytes(), &result); err != nil {
@@ -115,24 +119,30 @@ func (b *cliFixture) resourceVersions() map[string]string {
 	record := func(kind string, object metav1.ObjectMeta) { versions[kind+" "+object.Name] = object.ResourceVersion }
 	ctx := b.t.Context()
 	all := metav1.ListOptions{}
+
 	secrets, err := b.kube.CoreV1().Secrets("spillway-system").List(ctx, all)
 	if err != nil {
 		b.t.Fatal(err)
 	}
+
 	for _, o := range secrets.Items {
 		record("secret", o.ObjectMeta)
 	}
+
 	roles, err := b.kube.RbacV1().ClusterRoles().List(ctx, all)
 	if err != nil {
 		b.t.Fatal(err)
 	}
+
 	for _, o := range roles.Items {
 		record("clusterrole", o.ObjectMeta)
 	}
+
 	classes, err := b.kube.StorageV1().StorageClasses().List(ctx, all)
 	if err != nil {
 		b.t.Fatal(err)
 	}
+
 	for _, o := range classes.Items {
 		record("storageclass", o.ObjectMeta)
 	}
@@ -149,10 +159,12 @@ func TestCommand(t *testing.T) {
 	if first := b.mustRun("install", "--dry-run"); first.Changed || len(footprint.Diff(before, b.objects())) > 0 {
 		t.Errorf("the dry run changed something: %v", footprint.Diff(before, b.objects()))
 	}
+
 	first := b.mustRun("install", "--no-wait")
 	if !first.Changed || first.Revision != 1 || len(first.Gateways) != 2 {
 		t.Errorf("first installation: %+v", first)
 	}
+
 	t.Run("Idempotent", b.installIsIdempotent)
 	t.Run("RestoresMissingObjects", b.installRestoresMissingObjects)
 	t.Run("RejectsInvalidValues", b.rejectsInvalidValues)
@@ -208,10 +220,12 @@ func (b *cliFixture) upgradeAndRollBack(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	label(`"false"`)
 	if got := b.mustRun("upgrade", "--dry-run").MistypedNamespaces; len(got) != 1 {
 		t.Errorf("upgrade lists the mistyped namespaces %q", got)
 	}
+
 	label("null")
 	b.mustRun("upgrade", "--no-wait", "--set", "controller.replicas=3")
 	b.mustRun("upgrade", "--no-wait", "--set", "node.httpPort=9641", "--set", "crds.install=true")
@@ -222,9 +236,11 @@ func (b *cliFixture) upgradeAndRollBack(t *testing.T) {
 		}
 		return *d.Spec.Replicas
 	}
+
 	if n := replicas(); n != 3 {
 		t.Errorf("an upgrade lost a value of the release: %d replicas", n)
 	}
+
 	// script runs the command at a terminal, at which the user declines.
 	asking := exec.CommandContext(t.Context(), "script", "--quiet", "--return", "--command",
 		b.program+" rollback --no-wait --kubeconfig "+b.config+" --context "+b.cluster.Name(), "/dev/null")
@@ -232,6 +248,7 @@ func (b *cliFixture) upgradeAndRollBack(t *testing.T) {
 	if out, err := asking.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("Roll back Spillway in")) || !bytes.Contains(out, []byte("not confirmed")) {
 		t.Errorf("rollback at a terminal: %v\n%s", err, out)
 	}
+
 	b.mustRun("rollback", "--no-wait", "--revision", "1")
 	if n := replicas(); n != 2 {
 		t.Errorf("after rolling back to revision 1: %d replicas", n)
@@ -259,6 +276,7 @@ func (b *cliFixture) createImportedService(t *testing.T) {
 	if _, err := b.kube.CoreV1().Services(metav1.NamespaceDefault).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "derived", Labels: labels},
 		AddressType: discoveryv1.AddressTypeIPv4,
 		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{"100.64.2.7"}}}}
@@ -281,6 +299,7 @@ func (b *cliFixture) uninstallPartial(t *testing.T, before footprint.Footprint) 
 	if err := b.kube.RbacV1().ClusterRoles().Delete(ctx, "spillwayd", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	b.mustRun("uninstall", "--yes")
 	for _, diff := range footprint.Diff(before, b.objects()) {
 		t.Error(diff)

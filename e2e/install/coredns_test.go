@@ -19,12 +19,14 @@ func (b *cliFixture) coreDNSKeepsRBACWhileNeeded(t *testing.T) {
 		want   = ".:53 {\n  kubernetes cluster.local {\n  }\n}\n"
 		role   = "spillway-services-dns"
 	)
+
 	configMaps := b.kube.CoreV1().ConfigMaps(metav1.NamespaceSystem)
 	bindings := b.kube.RbacV1().ClusterRoleBindings()
 	config := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "coredns"}, Data: map[string]string{"Corefile": edited}}
 	if _, err := configMaps.Create(t.Context(), config, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	b.mustRun("install", "--no-wait", "--no-tunnel", "--set", "services.enabled=true")
 	// Earlier versions did not ask Helm to keep the RBAC.
 	roles := b.kube.RbacV1().ClusterRoles()
@@ -33,12 +35,14 @@ func (b *cliFixture) coreDNSKeepsRBACWhileNeeded(t *testing.T) {
 	if _, err := bindings.Patch(t.Context(), role, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil || roleErr != nil {
 		t.Fatal(roleErr, err)
 	}
+
 	b.mustRun("upgrade", "--no-wait", "--set", "services.enabled=false")
 	_, roleErr = roles.Get(t.Context(), role, metav1.GetOptions{})
 	binding, err := bindings.Get(t.Context(), role, metav1.GetOptions{})
 	if err != nil || roleErr != nil || binding.Annotations["helm.sh/resource-policy"] != "keep" {
 		t.Errorf("with Services off: ClusterRole: %v; binding: %v, annotations %v", roleErr, err, binding.Annotations)
 	}
+
 	b.mustRun("uninstall", "--yes")
 	if got, err := configMaps.Get(t.Context(), config.Name, metav1.GetOptions{}); err != nil || got.Data["Corefile"] != want {
 		t.Errorf("after uninstall: %v, error %v; want the Corefile %q", got, err, want)

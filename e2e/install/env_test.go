@@ -96,10 +96,12 @@ func startEnv(ctx context.Context) (env *testEnv, err error) {
 			env = nil
 		}
 	}()
+
 	chart, err := charts.Load()
 	if err != nil {
 		return env, err
 	}
+
 	env.version = chart.AppVersion()
 	if env.workDir, err = os.MkdirTemp("", "spillway-install-"); err != nil {
 		return env, err
@@ -113,6 +115,7 @@ func startEnv(ctx context.Context) (env *testEnv, err error) {
 	if env.kubectl, err = lab.Binary(ctx, "kubectl", os.Stderr); err != nil {
 		return env, err
 	}
+
 	env.lab, err = lab.Up(ctx, lab.Options{InCluster: true, Audit: true, Progress: os.Stderr, Clusters: []lab.ClusterOptions{
 		{Name: homeName, Real: nodesPerCluster}, {Name: awayName, Real: nodesPerCluster},
 	}})
@@ -125,9 +128,11 @@ func startEnv(ctx context.Context) (env *testEnv, err error) {
 	if env.away, err = newTestCluster(ctx, env.lab.Cluster(awayName)); err != nil {
 		return env, err
 	}
+
 	if err := env.loadImage(ctx, env.version, filepath.Join(env.bin, "spillwayd")); err != nil {
 		return env, err
 	}
+
 	env.baseline, err = env.snapshotAll(ctx)
 	return env, err
 }
@@ -205,6 +210,7 @@ func (env *testEnv) diagnostics() string {
 				fmt.Fprintln(&b, err)
 				continue
 			}
+
 			for _, p := range pods.Items[:min(len(pods.Items), maxPods)] {
 				lines := int64(100)
 				ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second) // simulated nodes never answer
@@ -215,6 +221,7 @@ func (env *testEnv) diagnostics() string {
 			}
 		}
 	}
+
 	return b.String()
 }
 

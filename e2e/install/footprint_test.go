@@ -34,6 +34,7 @@ func (env *testEnv) snapshot(ctx context.Context, s *testCluster) (footprints, e
 	if err != nil {
 		return nil, err
 	}
+
 	out["cluster"] = f
 	for _, node := range s.Nodes {
 		f, err := footprint.SnapshotNode(ctx, func(ctx context.Context, args ...string) (*exec.Cmd, error) {
@@ -44,6 +45,7 @@ func (env *testEnv) snapshot(ctx context.Context, s *testCluster) (footprints, e
 		}
 		out[node] = f.Without(isUnrelated)
 	}
+
 	return out, nil
 }
 
@@ -72,6 +74,7 @@ func (env *testEnv) awaitBaseline(t *testing.T, s *testCluster, before footprint
 		}
 		return nil
 	})
+
 	t.Logf("%s: %d objects in the cluster, %d entries on %d nodes: all as before the installation",
 		s.Name(), len(now["cluster"]), now.size()-len(now["cluster"]), len(s.Nodes))
 }
@@ -108,5 +111,6 @@ func isCreatedByFirstPod(name string) bool {
 			return true
 		}
 	}
+
 	return false
 }

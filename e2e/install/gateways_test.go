@@ -81,16 +81,19 @@ func (env *testEnv) expectSelfPromotionDenied(t *testing.T, node string) {
 	kubelet := rest.CopyConfig(env.home.Config())
 	kubelet.Impersonate = rest.ImpersonationConfig{UserName: "system:node:" + node,
 		Groups: []string{"system:nodes", "system:authenticated"}}
+
 	client, err := kubernetes.NewForConfig(kubelet)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	patch := func(label string, subresources ...string) error {
 		data := fmt.Appendf(nil, `{"metadata":{"labels":{%q:"yes"}}}`, label)
 		_, err := client.CoreV1().Nodes().Patch(t.Context(), node, types.MergePatchType, data,
 			metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}}, subresources...)
 		return err
 	}
+
 	for _, subresources := range [][]string{nil, {"status"}} {
 		if err := patch("example.com/rack", subresources...); err != nil {
 			t.Errorf("a kubelet cannot label its node %v: %v", subresources, err)
@@ -100,10 +103,12 @@ func (env *testEnv) expectSelfPromotionDenied(t *testing.T, node string) {
 			t.Errorf("a kubelet makes its node a gateway %v: %v", subresources, err)
 		}
 	}
+
 	peerings, err := peeringclient.New(env.agentConfig(t, node))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for status, allowed := range map[string]bool{
 		`{"tunnel":{"paths":[]}}`: true,
 		`{"tunnel":{"local":{"gateways":[{"publicKey":"hSDwCYkwp1R0i33ctD73Wg2/Og0mOBr066SpjqqbTmo="}]}}}`: false,
@@ -146,6 +151,7 @@ func (env *testEnv) agentConfig(t *testing.T, node string) *rest.Config {
 	if err != nil || len(pods.Items) == 0 {
 		t.Fatalf("no agent is on %s: %v", node, err)
 	}
+
 	token, err := env.home.Kube.CoreV1().ServiceAccounts(lab.AgentNamespace).CreateToken(t.Context(), "spillway-node",
 		&authenticationv1.TokenRequest{
 			Spec: authenticationv1.TokenRequestSpec{BoundObjectRef: &authenticationv1.BoundObjectReference{APIVersion: "v1",
@@ -154,6 +160,7 @@ func (env *testEnv) agentConfig(t *testing.T, node string) *rest.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config := rest.AnonymousClientConfig(env.home.Config())
 	config.BearerToken = token.Status.Token
 	return config
@@ -176,12 +183,14 @@ func (env *testEnv) readGatewayKeys(t *testing.T, node string) error {
 	if err != nil {
 		return err
 	}
+
 	config := rest.AnonymousClientConfig(env.home.Config())
 	config.BearerToken = token.Status.Token
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return err
 	}
+
 	_, err = client.CoreV1().Secrets(lab.SpillwayNamespace).Get(t.Context(), v1alpha1.GatewaySecret, metav1.GetOptions{})
 	return err
 }
@@ -192,10 +201,12 @@ func (env *testEnv) hasStoredKeys(ctx context.Context, node string, want int) er
 	if err != nil {
 		return err
 	}
+
 	out, err := cmd.Output()
 	if err != nil {
 		return fmt.Errorf("read the agent's state file on %s: %w", node, err)
 	}
+
 	var state struct{ Keys []string }
 	if err := json.Unmarshal(out, &state); err != nil {
 		return err

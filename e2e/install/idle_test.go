@@ -40,6 +40,7 @@ func (env *testEnv) offloadIdlePods(t testing.TB) {
 			t.Fatal(err)
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "all offloaded pods are running", func(ctx context.Context) error {
 		list, err := env.home.Kube.CoreV1().Pods(ns).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Running"})
 		if err == nil && len(list.Items) != idlePods {
@@ -59,6 +60,7 @@ func (env *testEnv) expectNoRestarts(t *testing.T) {
 		if want := 2 + len(s.Nodes); len(pods) != want {
 			t.Errorf("%s has %d pods of Spillway on real nodes, want %d", s.Name(), len(pods), want)
 		}
+
 		for _, pod := range pods {
 			if pod.Spec.Containers[0].Resources.Limits.Memory().IsZero() {
 				t.Errorf("pod %s of %s has no memory limit", pod.Name, s.Name())
@@ -92,6 +94,7 @@ func newDedicatedEnv(t testing.TB, home lab.ClusterOptions) *testEnv {
 	if env.bin, err = lab.BuildSpillway(t.Context(), os.Stderr); err != nil {
 		t.Fatal(err)
 	}
+
 	env.releaseDir = env.bin
 	env.lab, err = lab.Up(t.Context(), lab.Options{InCluster: true, Progress: os.Stderr, Clusters: []lab.ClusterOptions{
 		home, {Name: awayName, Real: 1, Simulated: []lab.NodeGroup{{Count: 2}}},
@@ -107,21 +110,25 @@ func newDedicatedEnv(t testing.TB, home lab.ClusterOptions) *testEnv {
 			t.Error(err)
 		}
 	})
+
 	for name, s := range map[string]**testCluster{homeName: &env.home, awayName: &env.away} {
 		if *s, err = newTestCluster(t.Context(), env.lab.Cluster(name)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	env.home.Nodes, _ = splitNodes(env.home.Nodes)
 	var simulated []string
 	env.away.Nodes, simulated = splitNodes(env.away.Nodes)
 	env.cordon(t, simulated, true) // Spillway runs on real nodes,
+
 	err = env.lab.StartSpillway(t.Context(), lab.SpillwayOptions{
 		InCluster: true, Agents: true, Binary: filepath.Join(env.bin, "spillwayd"), CLI: filepath.Join(env.bin, "spillway"),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	env.cordon(t, simulated, false) // and twins on the others.
 	env.cordon(t, env.away.Nodes, true)
 	env.setGatewayLabel(t, env.home.Nodes[1], "null")

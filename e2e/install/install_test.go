@@ -29,6 +29,7 @@ func TestInstall(t *testing.T) {
 			t.Log(env.spillway(t, "install", "--context", s.Name()))
 		}
 	})
+
 	t.Run("Tunnel", env.tunnelIsUp)
 	t.Run("FreePodCIDRs", env.freePodCIDRsHaveNoAlias)
 	t.Run("Offloaded", env.offloadedPodServes)
@@ -51,12 +52,14 @@ func TestOnePort(t *testing.T) {
 				fmt.Sprintf("controller.onePort=%d", value)}, more...)...)
 		}
 	}
+
 	set(t, port, "--set", "services.enabled=true", "--edit-coredns")
 	framework.Eventually(t, waitTimeout, "the virtual node advertises the single port", func(ctx context.Context) error {
 		node, err := env.home.Kube.CoreV1().Nodes().Get(ctx, virtualNode, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
+
 		gotPort := node.Status.DaemonEndpoints.KubeletEndpoint.Port
 		path := node.Annotations["metrics.k8s.io/resource-metrics-path"]
 		if gotPort != port || path != "/nodes/"+virtualNode+"/metrics/resource" {
@@ -64,10 +67,12 @@ func TestOnePort(t *testing.T) {
 		}
 		return nil
 	})
+
 	t.Run("Offloaded", env.offloadedPodServes)
 	t.Run("Steered", env.policyOffloadsPod)
 	t.Run("Services", env.servicesAreExchanged)
 	set(t, 0)
+
 	framework.Eventually(t, waitTimeout, "the metrics path annotation is removed", func(ctx context.Context) error {
 		node, err := env.home.Kube.CoreV1().Nodes().Get(ctx, virtualNode, metav1.GetOptions{})
 		if path, ok := node.GetAnnotations()["metrics.k8s.io/resource-metrics-path"]; err == nil && ok {
@@ -92,6 +97,7 @@ func (env *testEnv) tunnelIsUpWithLegacy(t *testing.T, legacy ...*testCluster) {
 			if err != nil {
 				return err
 			}
+
 			c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp)
 			paths := network.Paths(&p.Status)
 			switch {
@@ -102,6 +108,7 @@ func (env *testEnv) tunnelIsUpWithLegacy(t *testing.T, legacy ...*testCluster) {
 				t.Logf("%s runs the first release and reports %q, although its gateway reports the path as up", s.Name(), c.Message)
 				return nil
 			}
+
 			return fmt.Errorf("TunnelUp: %+v; paths: %+v", c, paths)
 		})
 	}
@@ -117,6 +124,7 @@ func (env *testEnv) offloadedPodServes(t *testing.T) {
 	if _, err := env.home.Kube.CoreV1().Services(ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	env.startPod(t, ns, appPod("asks", map[string]string{corev1.LabelHostname: env.home.Nodes[0]}))
 	env.startPod(t, ns, offloadedPod("web"))
 	framework.Eventually(t, waitTimeout, "the Service answers at home", func(ctx context.Context) error {
@@ -127,6 +135,7 @@ func (env *testEnv) offloadedPodServes(t *testing.T) {
 		}
 		return err
 	})
+
 	if out := env.mustKubectl(t, "--context", homeName, "-n", ns, "logs", "web"); !strings.Contains(out, "serving on") {
 		t.Errorf("kubectl logs: %q", out)
 	}
@@ -134,6 +143,7 @@ func (env *testEnv) offloadedPodServes(t *testing.T) {
 		"0"); !strings.Contains(out, "hello") {
 		t.Errorf("kubectl exec: %q", out)
 	}
+
 	// Stats take the longest route: home's API server calls the virtual node, which calls a Service in the provider
 	// through the provider's API server.
 	framework.Eventually(t, waitTimeout, "the pod's resource usage is reported", func(ctx context.Context) error {
@@ -163,11 +173,13 @@ func (env *testEnv) createAlwaysPolicy(t *testing.T, namespace string, labels ma
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	policy := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "always", Namespace: namespace},
 		Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, PodSelector: metav1.LabelSelector{MatchLabels: labels}}}
 	if _, err := policies(namespace).Create(t.Context(), policy, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the policy is Ready", func(ctx context.Context) error {
 		p, err := policies(namespace).Get(ctx, policy.Name, metav1.GetOptions{})
 		if err == nil && !meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionReady) {

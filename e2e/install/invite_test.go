@@ -75,6 +75,7 @@ func (env *testEnv) newAdmin(t *testing.T, cluster string) admin {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config.CurrentContext = cluster
 	if err := errors.Join(clientcmdapi.MinifyConfig(config), clientcmd.WriteToFile(*config, a.kubeconfig)); err != nil {
 		t.Fatal(err)
@@ -112,6 +113,7 @@ func (a admin) startJoin(ctx context.Context, t *testing.T, invitation string) (
 	if err = errors.Join(err, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
+
 	lines := bufio.NewScanner(io.TeeReader(stdout, t.Output()))
 	wait = sync.OnceValue(func() error {
 		for lines.Scan() {
@@ -122,11 +124,13 @@ func (a admin) startJoin(ctx context.Context, t *testing.T, invitation string) (
 		return nil
 	})
 	t.Cleanup(func() { _ = wait() })
+
 	for lines.Scan() {
 		if strings.HasPrefix(lines.Text(), "spillway-answer.") {
 			return lines.Text(), wait
 		}
 	}
+
 	t.Fatalf("join printed no answer: %v", wait())
 	return "", nil
 }
@@ -150,12 +154,14 @@ func (env *testEnv) joinWithSecondInvitation(t *testing.T, home, away admin) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	invite := []string{"invite", homeName, "--api-via", "tunnel"}
 	answer, wait := home.startJoin(ctx, t, away.run(t, "", invite...))
 	cmd, stderr := away.command(ctx, answer, "invite", homeName, "--answer", "-", "--accept-cidrs", env.home.PodCIDR())
 	if err := cmd.Run(); err == nil || !strings.Contains(stderr.String(), "a new invitation has the right aliases") {
 		t.Fatalf("invite --answer does not ask for a second invitation: %v\n%s", err, stderr)
 	}
+
 	cancel()
 	_ = wait() // it was killed
 	home.run(t, away.run(t, "", invite...), "join", "-")
@@ -201,6 +207,7 @@ func (env *testEnv) startPodPair(t *testing.T) podPair {
 	if _, err := env.home.Kube.CoreV1().Services(ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	env.startPod(t, ns, appPod("asks", framework.NodeSelector(env.home.Nodes[0])))
 	web := env.startPod(t, ns, offloadedPod("web"))
 	pods := podPair{ns, env.remoteNamespace(t, ns), "http://" + net.JoinHostPort(web.Status.PodIP, "8080") + "/"}
@@ -226,6 +233,7 @@ func (env *testEnv) directions(pods podPair) []func(context.Context) error {
 			return err
 		}
 	}
+
 	return []func(context.Context) error{
 		request(homeName, pods.namespace, "asks", "web", pods.webURL),
 		request(awayName, pods.remoteNamespace, "web", "asks", "http://asks:8080/"),
@@ -246,6 +254,7 @@ func (env *testEnv) revokeAndUndo(t *testing.T, away admin, pods podPair) {
 			return nil
 		})
 	}
+
 	framework.Eventually(t, waitTimeout, "home reports that the tunnel is down", func(ctx context.Context) error {
 		p, err := env.home.Peerings.Get(ctx, awayName, metav1.GetOptions{})
 		if err == nil && !meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionTunnelUp) {
@@ -253,9 +262,11 @@ func (env *testEnv) revokeAndUndo(t *testing.T, away admin, pods podPair) {
 		}
 		return err
 	})
+
 	if _, err := readyPod(t.Context(), env.away.Kube, pods.remoteNamespace, "web"); err != nil {
 		t.Errorf("while access is revoked: %v", err)
 	}
+
 	away.run(t, "", "revoke", homeName, "--undo")
 	env.awaitBothDirections(t, pods)
 	env.startPod(t, pods.namespace, offloadedPod("restored"))

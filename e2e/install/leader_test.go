@@ -40,6 +40,7 @@ func TestLeader_Killed(t *testing.T) {
 	if _, released := env.killLeader(t); !released {
 		t.Error("the Lease went to the next leader without being released: the standby waited for it to expire")
 	}
+
 	after := offloadedPod("after")
 	// the webhook Service briefly still lists the dead replica
 	framework.Eventually(t, waitTimeout, "a new pod is admitted", func(ctx context.Context) error {
@@ -60,23 +61,27 @@ func (env *testEnv) killLeader(t testing.TB) (takeover time.Duration, released b
 	leader := env.leader(t)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
+
 	leases, err := env.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Watch(ctx,
 		metav1.ListOptions{FieldSelector: "metadata.name=" + v1alpha1.ControllerLease})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer leases.Stop()
+
 	<-leases.ResultChan() // the current state: the watch is established
 	began := time.Now()
 	env.killController(t, leader)
 	if err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Delete(ctx, leader.Name, *metav1.NewDeleteOptions(0)); err != nil {
 		t.Fatal(err)
 	}
+
 	for event := range leases.ResultChan() {
 		lease, ok := event.Object.(*coordinationv1.Lease)
 		if !ok {
 			t.Fatalf("watch the Lease: %v", event.Object)
 		}
+
 		switch holder := ptr.Deref(lease.Spec.HolderIdentity, ""); holder {
 		case leader.Name:
 		case "":
@@ -85,6 +90,7 @@ func (env *testEnv) killLeader(t testing.TB) (takeover time.Duration, released b
 			return time.Since(began), released
 		}
 	}
+
 	t.Fatalf("no other replica took the Lease from %s: %v", leader.Name, ctx.Err())
 	return 0, false
 }
@@ -121,6 +127,7 @@ func (env *testEnv) strictNamespace(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = policies(ns).Create(t.Context(), &v1alpha1.OffloadPolicy{
 		ObjectMeta: metav1.ObjectMeta{Name: "away", Namespace: ns},
 		Spec:       v1alpha1.OffloadPolicySpec{Peers: []v1alpha1.PeerChoice{{Name: awayName}}, FailurePolicy: v1alpha1.FailurePolicyFail},
@@ -128,6 +135,7 @@ func (env *testEnv) strictNamespace(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	env.startPod(t, ns, offloadedPod("before"))
 	return ns
 }
@@ -141,14 +149,17 @@ func (env *testEnv) awaitTwoReplicas(t testing.TB) {
 		if err != nil {
 			return err
 		}
+
 		for _, pod := range list.Items {
 			if _, err := readyPod(ctx, env.home.Kube, pod.Namespace, pod.Name); err != nil {
 				return err
 			}
 		}
+
 		if len(list.Items) != 2 {
 			return fmt.Errorf("%d replicas", len(list.Items))
 		}
+
 		_, err = env.leaseHolder(ctx)
 		return err
 	})
@@ -193,6 +204,7 @@ func (env *testEnv) killController(t testing.TB, pod *corev1.Pod) {
 	const script = `for p in /proc/[0-9]*; do
   case "$(tr '\0' ' ' <$p/cmdline 2>/dev/null)" in "/spillwayd controller"*) tr '\0' '\n' <$p/environ | grep -qx "POD_NAME=$0" && kill -9 ${p#/proc/} && exit 0;; esac
 done; exit 1`
+
 	cmd, err := env.lab.RealNodes().Command(t.Context(), pod.Spec.NodeName, "sh", "-c", script, pod.Name)
 	if err == nil {
 		_, err = cmd.Output()
@@ -217,6 +229,7 @@ func (env *testEnv) watchNode(t *testing.T) *nodeWatch {
 		t.Fatal(err)
 	}
 	t.Cleanup(watcher.Stop)
+
 	n := &nodeWatch{}
 	go func() {
 		for event := range watcher.ResultChan() {
@@ -224,6 +237,7 @@ func (env *testEnv) watchNode(t *testing.T) *nodeWatch {
 			if !ok {
 				continue
 			}
+
 			n.mu.Lock()
 			n.seen++
 			if i := slices.IndexFunc(node.Status.Conditions,
@@ -266,6 +280,7 @@ func (env *testEnv) startPodCreator(t *testing.T, ns string) *podCreator {
 	ctx, stop := context.WithCancel(t.Context())
 	c := &podCreator{env: env, ns: ns, stop: stop}
 	t.Cleanup(stop)
+
 	c.loops.Go(func() {
 		wait.NonSlidingUntil(func() { c.create(t.Context(), "dry-run", false) }, dryRunInterval, ctx.Done())
 	})
@@ -288,10 +303,12 @@ func (c *podCreator) create(ctx context.Context, name string, start bool) {
 	if !start {
 		o.DryRun = []string{metav1.DryRunAll}
 	}
+
 	began := time.Now()
 	_, err := c.env.home.Kube.CoreV1().Pods(c.ns).Create(ctx, offloadedPod(name), o)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.attempts++
 	switch {
 	case err != nil:
@@ -308,10 +325,12 @@ func (c *podCreator) stopAndVerify(t *testing.T) {
 	c.loops.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	t.Logf("%d create requests, %d real pods created", c.attempts, len(c.created))
 	if len(c.rejected) > 0 {
 		t.Errorf("%d pods were rejected:\n%s", len(c.rejected), strings.Join(c.rejected, "\n"))
 	}
+
 	for _, name := range c.created {
 		var pod *corev1.Pod
 		framework.Eventually(t, waitTimeout, "pod "+name+" is Ready", func(ctx context.Context) (err error) {

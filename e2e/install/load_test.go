@@ -28,10 +28,12 @@ func (env *testEnv) createOffloadedService(t *testing.T, namespace string, pods 
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"service": "web"}, Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromInt32(8080)}},
 	}}
+
 	created, err := env.home.Kube.CoreV1().Services(namespace).Create(t.Context(), service, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range pods {
 		pod := offloadedPod(fmt.Sprintf("web-%d", i))
 		pod.Labels["service"] = "web"
@@ -50,16 +52,19 @@ func (env *testEnv) startLoad(t *testing.T, namespace, url string) *loadClient {
 	pod.Spec.Containers[0].Args = []string{"load", url, fmt.Sprint(framework.RequestRate()), load.Timeout.String(),
 		"http://" + control.Status.PodIP + ":8080/"}
 	env.startPod(t, namespace, pod)
+
 	lines, err := env.home.Kube.CoreV1().Pods(namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Follow: true}).Stream(context.Background())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var read sync.WaitGroup
 	read.Go(func() { _, _ = io.Copy(client, lines) }) // if the stream breaks, expectNoFailures times out
 	t.Cleanup(func() {
 		_ = lines.Close()
 		read.Wait()
 	})
+
 	since := time.Now()
 	framework.Eventually(t, waitTimeout, "requests are answered", func(context.Context) error {
 		settled := client.Settled()
@@ -86,6 +91,7 @@ func (c *loadClient) expectNoFailures(t *testing.T, what string, began time.Time
 		}
 		return nil
 	})
+
 	sum := c.Since(began)
 	t.Logf("%s: %s", what, sum)
 	if sum.Failed > 0 || sum.OK == 0 {

@@ -39,16 +39,19 @@ func runManyPods(t testing.TB) *testEnv {
 		PodCIDR: "10.128.0.0/14", Simulated: []lab.NodeGroup{{
 			Count: manyNodes, Taints: []corev1.Taint{{Key: "many", Effect: corev1.TaintEffectNoSchedule}},
 		}}})
+
 	nodes, err := env.home.Kube.CoreV1().Nodes().List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var simulated []string
 	for _, n := range nodes.Items {
 		if len(n.Spec.Taints) > 0 && n.Spec.Taints[0].Key == "many" {
 			simulated = append(simulated, n.Name)
 		}
 	}
+
 	var wg sync.WaitGroup
 	const workers = 16
 	for worker := range workers {
@@ -65,6 +68,7 @@ func runManyPods(t testing.TB) *testEnv {
 			}
 		})
 	}
+
 	wg.Wait()
 	framework.Eventually(t, framework.ShortOrLong(waitTimeout, 30*time.Minute), "all pods run", func(ctx context.Context) error {
 		waiting, err := env.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).List(ctx,
@@ -74,6 +78,7 @@ func runManyPods(t testing.TB) *testEnv {
 		}
 		return err
 	})
+
 	pods, err := env.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +86,7 @@ func runManyPods(t testing.TB) *testEnv {
 	if len(pods.Items) != manyPods {
 		t.Fatalf("home has %d pods, want %d", len(pods.Items), manyPods)
 	}
+
 	framework.Eventually(t, waitTimeout, "gateways are given the node of every pod",
 		func(ctx context.Context) error { return env.checkPodsPublished(ctx, pods.Items) })
 	env.awaitTunnels(t)
@@ -94,6 +100,7 @@ func (env *testEnv) checkPodsPublished(ctx context.Context, pods []corev1.Pod) e
 	if err != nil {
 		return err
 	}
+
 	for _, pod := range pods {
 		addr, err := netip.ParseAddr(pod.Status.PodIP)
 		if err != nil {
@@ -104,5 +111,6 @@ func (env *testEnv) checkPodsPublished(ctx context.Context, pods []corev1.Pod) e
 			return fmt.Errorf("pod %s has the address %s, and its node %s the CIDRs %v", pod.Name, addr, pod.Spec.NodeName, cidrs)
 		}
 	}
+
 	return nil
 }

@@ -87,18 +87,22 @@ func TestOrdinaryDay(t *testing.T) {
 func (d *ordinaryDay) serve(t *testing.T, namespace string, runsIn *testCluster, spec string) servedWorkload {
 	w := servedWorkload{namespace: namespace, runsIn: runsIn, podNamespace: namespace}
 	t.Cleanup(func() { d.deleteNamespace(namespace) })
+
 	d.createNamespace(t, namespace, offloadLabels())
 	if err := d.home.Apply(t.Context(), fmt.Appendf(nil, slowServer, namespace, spec, appImage)); err != nil {
 		t.Fatal(err)
 	}
+
 	d.awaitEndpoints(t, w, 3, 0)
 	if runsIn == d.away {
 		w.podNamespace = d.remoteNamespace(t, namespace)
 	}
+
 	service, err := d.home.Kube.CoreV1().Services(namespace).Get(t.Context(), "web", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w.client = d.startLoad(t, namespace, "http://"+service.Spec.ClusterIP+":8080/")
 	return w
 }
@@ -109,12 +113,14 @@ func (d *ordinaryDay) hasEndpoints(w servedWorkload, ready, notReady int) func(c
 		if err != nil {
 			return err
 		}
+
 		count := map[bool]int{}
 		for _, slice := range list.Items {
 			for _, e := range slice.Endpoints {
 				count[*e.Conditions.Ready]++
 			}
 		}
+
 		if count[true] != ready || count[false] != notReady {
 			return fmt.Errorf("%d are ready, and %d are not", count[true], count[false])
 		}
@@ -160,10 +166,12 @@ func (d *ordinaryDay) drain(t *testing.T) {
 			if w.runsIn == d.home {
 				args = append(args, "--pod-selector", "app=web")
 			}
+
 			out := d.mustKubectl(t, args...)
 			if node == w.runsIn.Nodes[1] && !strings.Contains(out, `pods/"web-`) {
 				t.Errorf("no PodDisruptionBudget has delayed the drain of %s:\n%s", node, out)
 			}
+
 			d.awaitEndpoints(t, w, 3, 0)
 			d.mustKubectl(t, "--context", w.runsIn.Name(), "uncordon", node)
 		}
@@ -177,6 +185,7 @@ func (d *ordinaryDay) replaceGateways(t *testing.T) {
 			d.awaitKeys(t, node, v1alpha1.MaxSlots)
 			d.mustKubectl(t, "--context", c.Name(), "cordon", node)
 			d.awaitKeys(t, node, 0)
+
 			// Otherwise the other cluster's handover would begin during this one, and a request would wait for both.
 			framework.Eventually(t, waitTimeout, "another gateway carries the traffic", func(ctx context.Context) error {
 				list, err := c.Peerings.List(ctx, metav1.ListOptions{})
@@ -188,6 +197,7 @@ func (d *ordinaryDay) replaceGateways(t *testing.T) {
 				}
 				return nil
 			})
+
 			d.mustKubectl(t, "--context", c.Name(), "uncordon", node)
 			d.awaitKeys(t, node, v1alpha1.MaxSlots)
 		}
@@ -205,6 +215,7 @@ func (d *ordinaryDay) startExec(t *testing.T) (*exec.Cmd, io.Closer) {
 	cmd := exec.CommandContext(t.Context(), d.kubectl, "--kubeconfig", d.lab.Kubeconfig(), "--context", homeName, "-n", d.offloaded.namespace,
 		"exec", "-i", "deployment/web", "-c", "web", "--", "/app", "copy")
 	cmd.Stderr = t.Output()
+
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	err := errors.Join(inErr, outErr, cmd.Start())
@@ -215,6 +226,7 @@ func (d *ordinaryDay) startExec(t *testing.T) (*exec.Cmd, io.Closer) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return cmd, in
 }
 
@@ -279,10 +291,12 @@ func (d *ordinaryDay) cutTunnel(t *testing.T) {
 			}
 		}
 	}
+
 	nft(fmt.Sprintf(`add table inet cut; add chain inet cut in { type filter hook input priority -50; };
 		add rule inet cut in meta l4proto { tcp, udp } th dport %[1]d drop; add rule inet cut in meta l4proto { tcp, udp } th sport %[1]d drop`, charts.Port))
 	d.awaitEndpoints(t, d.offloaded, 0, 3)
 	d.scaleControllers(t, 2)
+
 	isMarked := func(want bool) func(context.Context) error {
 		return func(ctx context.Context) error {
 			node, err := d.home.Kube.CoreV1().Nodes().Get(ctx, virtualNode, metav1.GetOptions{})
@@ -292,6 +306,7 @@ func (d *ordinaryDay) cutTunnel(t *testing.T) {
 			return err
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "the virtual node takes no bursts", isMarked(true))
 	nft("delete table inet cut")
 	framework.Eventually(t, waitTimeout, "the virtual node takes bursts again", isMarked(false))

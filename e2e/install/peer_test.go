@@ -30,6 +30,7 @@ func (env *testEnv) freePodCIDRsHaveNoAlias(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		cidr := env.lab.Cluster(peer).PodCIDR()
 		if want := (v1alpha1.Alias{Range: cidr, As: cidr}); !slices.Contains(p.Spec.Tunnel.Aliases, want) {
 			t.Errorf("%s has the aliases %v, want %v", s.Name(), p.Spec.Tunnel.Aliases, want)
@@ -48,6 +49,7 @@ func (env *testEnv) interruptedPeerResumes(t *testing.T) {
 	if _, err := env.home.Peerings.Patch(t.Context(), awayName, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the controller waits for spillway peer", func(ctx context.Context) error {
 		p, err := env.home.Peerings.Get(ctx, awayName, metav1.GetOptions{})
 		if err != nil {
@@ -59,6 +61,7 @@ func (env *testEnv) interruptedPeerResumes(t *testing.T) {
 		}
 		return nil
 	})
+
 	env.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--timeout", waitTimeout.String())
 	env.freePodCIDRsHaveNoAlias(t)
 }
@@ -70,12 +73,14 @@ func (env *testEnv) tlsServerNameIsUsed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	away := config.Clusters[config.Contexts[awayName].Cluster]
 	away.TLSServerName = "kubernetes.default.svc"
 	kubeconfig := filepath.Join(t.TempDir(), "config")
 	if err := clientcmd.WriteToFile(*config, kubeconfig); err != nil {
 		t.Fatal(err)
 	}
+
 	peer := []string{"peer", "--context", homeName, "--remote-context", awayName, "--timeout", waitTimeout.String()}
 	env.spillway(t, append(peer, "--remote-kubeconfig", kubeconfig, "--remote-server", env.forwardAtHome(t, away.Server))...)
 	t.Run("Offloaded", env.offloadedPodServes)
@@ -88,6 +93,7 @@ func (env *testEnv) forwardAtHome(t *testing.T, server string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ns := env.testNamespace(t, nil)
 	object := metav1.ObjectMeta{Name: "api", Labels: map[string]string{discoveryv1.LabelServiceName: "api"}}
 	service, err := env.home.Kube.CoreV1().Services(ns).Create(t.Context(),
@@ -95,6 +101,7 @@ func (env *testEnv) forwardAtHome(t *testing.T, server string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := env.home.Kube.DiscoveryV1().EndpointSlices(ns).Create(t.Context(), &discoveryv1.EndpointSlice{
 		ObjectMeta: object, AddressType: discoveryv1.AddressTypeIPv4,
 		Endpoints: []discoveryv1.Endpoint{{Addresses: []string{to.Addr().String()}}},

@@ -24,10 +24,12 @@ func (env *testEnv) helmUninstall(t *testing.T, s *testCluster) (hookLog string,
 	flags.Context = ptr.To(s.Name())
 	flags.Namespace = ptr.To(lab.SpillwayNamespace)
 	flags.CacheDir = ptr.To(t.TempDir())
+
 	var config action.Configuration
 	if err := config.Init(flags, lab.SpillwayNamespace, "secret", func(string, ...any) {}); err != nil {
 		t.Fatal(err)
 	}
+
 	var log bytes.Buffer
 	config.SetHookOutputFunc(func(_, _, _ string) io.Writer { return &log })
 	uninstall := action.NewUninstall(&config)
@@ -46,6 +48,7 @@ func (env *testEnv) helmRefuses(t *testing.T) {
 			t.Fatalf("helm uninstall in %s: error %v, and the hook says:\n%s", s.Name(), err, log)
 		}
 	}
+
 	env.spillway(t, "upgrade", "--force", "--chart", env.chart, "--context", awayName)
 	if status := env.mustKubectl(t, "--context", awayName, "-n", lab.SpillwayNamespace, "get", "secrets", "-l",
 		"owner=helm,status=deployed", "-o", "name"); !strings.Contains(status, "secret/") {

@@ -79,6 +79,7 @@ func (env *testEnv) startProxy(t *testing.T) string {
 	if out, err := cut.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	address := home.Gateway.String() + ":3128"
 	proxy, err := nodes.RouterCommand(t.Context(), "env", proxyEnvVar+"="+address, os.Args[0])
 	if err == nil {
@@ -106,11 +107,13 @@ func startBehindProxy(t *testing.T) *testEnv {
 			t.Error(err)
 		}
 	})
+
 	values := filepath.Join(t.TempDir(), "values.yaml")
 	if err := os.WriteFile(values, fmt.Appendf(nil, `controller: {extraEnv: [{name: HTTPS_PROXY, value: %q}, {name: NO_PROXY, value: "10.0.0.0/8,.svc,%s"}]}`,
 		env.startProxy(t), env.lab.RealNodes().Plan().Clusters[0].APIServer), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	env.spillway(t, "install", "--context", homeName, "--chart", env.chart, "--values", values)
 	env.spillway(t, "install", "--context", awayName, "--chart", env.chart)
 	for _, c := range env.clusters() {
@@ -118,6 +121,7 @@ func startBehindProxy(t *testing.T) *testEnv {
 			t.Fatal(err)
 		}
 	}
+
 	mirror, _, _ := strings.Cut(appImage, "/app:")
 	if out := env.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--timeout", waitTimeout.String(),
 		"--same-namespaces", "--image-mirror", "registry.corp.internal="+mirror); !strings.Contains(out, "over TLS") {

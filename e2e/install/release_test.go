@@ -34,11 +34,13 @@ func (env *testEnv) buildRelease(ctx context.Context) error {
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build a release: %w\n%s", err, out)
 	}
+
 	archive := fmt.Sprintf("spillway_%s_%s_%s.tar.gz", env.version, runtime.GOOS, runtime.GOARCH)
 	env.releaseDir = filepath.Join(env.workDir, "released")
 	if err := os.Mkdir(env.releaseDir, 0o755); err != nil {
 		return err
 	}
+
 	for _, args := range [][]string{{"sha256sum", "--check", "--quiet", "checksums.txt"}, {"tar", "-xzf", archive, "-C", env.releaseDir}} {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Dir = dir
@@ -46,6 +48,7 @@ func (env *testEnv) buildRelease(ctx context.Context) error {
 			return fmt.Errorf("%v: %w\n%s", args, err, out)
 		}
 	}
+
 	env.chart = filepath.Join(dir, "spillway-"+env.version+".tgz")
 	return nil
 }
@@ -56,6 +59,7 @@ func TestReleaseManifest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	env := &testEnv{version: chart.AppVersion(), workDir: t.TempDir()}
 	if env.bin, err = lab.BuildSpillway(t.Context(), os.Stderr); err != nil {
 		t.Fatal(err)
@@ -71,6 +75,7 @@ func TestReleaseManifest(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	install := exec.CommandContext(t.Context(), env.cli(), "install", "--context", homeName, "--kubeconfig", env.lab.Kubeconfig(),
 		"--dry-run", "--skip-preflight", "-o", "yaml")
 	install.Stderr = t.Output()
@@ -79,8 +84,10 @@ func TestReleaseManifest(t *testing.T) {
 	if err := errors.Join(renderErr, readErr); err != nil {
 		t.Fatal(err)
 	}
+
 	want := objectsOf(t, rendered)
 	got := objectsOf(t, released)
+
 	// The CLI marks the namespace as its own, for `spillway uninstall`.
 	namespace := want["Namespace /"+lab.SpillwayNamespace].Object
 	unstructured.RemoveNestedField(namespace, "metadata", "annotations")
@@ -106,5 +113,6 @@ func objectsOf(t *testing.T, manifest []byte) map[string]unstructured.Unstructur
 			objects[o.GetKind()+" "+o.GetNamespace()+"/"+o.GetName()] = o
 		}
 	}
+
 	return objects
 }

@@ -112,6 +112,7 @@ func (env *testEnv) awaitNewKey(t *testing.T, s *testCluster, old string) {
 		if err != nil {
 			return err
 		}
+
 		key := p.Status.Tunnel.Local.Gateways[0].PublicKey
 		seen := p.Spec.Tunnel.Remote.SeenKeys
 		if key == old || len(seen) != len(p.Status.Tunnel.Local.Gateways) || seen[0] != key {
@@ -141,6 +142,7 @@ func (env *testEnv) stopControllers(t *testing.T, s *testCluster) (start func())
 		env.mustKubectl(t, append([]string{"--context", s.Name(), "-n", lab.SpillwayNamespace}, args...)...)
 	}
 	kubectl("scale", "deployment", "-l", selector, "--replicas=0")
+
 	framework.Eventually(t, waitTimeout, "no controller runs in "+s.Name(), func(ctx context.Context) error {
 		pods, err := s.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: selector})
 		if err == nil && len(pods.Items) > 0 {
@@ -148,6 +150,7 @@ func (env *testEnv) stopControllers(t *testing.T, s *testCluster) (start func())
 		}
 		return err
 	})
+
 	return func() {
 		kubectl("scale", "deployment", "-l", selector, "--replicas=2")
 		kubectl("rollout", "status", "deployment", "-l", selector, "--timeout", waitTimeout.String())

@@ -25,6 +25,7 @@ func (env *testEnv) podsAreConfined(t *testing.T) {
 		if level := ns.Labels["pod-security.kubernetes.io/enforce"]; level != "restricted" {
 			t.Errorf("%s: namespace %s enforces %q, not restricted", s.Name(), ns.Name, level)
 		}
+
 		for _, namespace := range []string{lab.SpillwayNamespace, lab.AgentNamespace} {
 			pods, err := s.Kube.CoreV1().Pods(namespace).List(t.Context(),
 				metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=spillway"})
@@ -34,6 +35,7 @@ func (env *testEnv) podsAreConfined(t *testing.T) {
 			if len(pods.Items) == 0 {
 				t.Errorf("%s: no pod of Spillway is in %s", s.Name(), namespace)
 			}
+
 			for i := range pods.Items {
 				env.checkProcesses(t, s, &pods.Items[i])
 			}
@@ -53,6 +55,7 @@ func (env *testEnv) checkProcesses(t *testing.T, s *testCluster, pod *corev1.Pod
 		if len(found) == 0 {
 			t.Errorf("%s: no process of %s/%s on %s", s.Name(), pod.Name, container.Name, pod.Spec.NodeName)
 		}
+
 		for _, p := range found {
 			t.Logf("%s: %s/%s runs as %s with capabilities %s, no new privileges %s", s.Name(), pod.Name,
 				container.Name, p.uid, p.capabilities, p.noNewPrivs)
@@ -78,10 +81,12 @@ done`
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("list the processes of %s: %w", node, err)
 	}
+
 	var found []privileges
 	var current privileges
 	for line := range strings.Lines(string(out)) {
@@ -98,6 +103,7 @@ done`
 			current = privileges{}
 		}
 	}
+
 	return found, nil
 }
 
@@ -107,6 +113,7 @@ func capabilityMask(c *corev1.SecurityContext) string {
 	if c == nil || c.Capabilities == nil || (c.Privileged != nil && *c.Privileged) || !slices.Contains(c.Capabilities.Drop, "ALL") {
 		return ""
 	}
+
 	numbers := map[corev1.Capability]int{ // capabilities(7), linux/capability.h
 		"CHOWN": 0, "DAC_OVERRIDE": 1, "DAC_READ_SEARCH": 2, "FOWNER": 3, "KILL": 5, "SETGID": 6, "SETUID": 7, "NET_BIND_SERVICE": 10,
 		"NET_ADMIN": 12, "NET_RAW": 13, "IPC_LOCK": 14, "SYS_MODULE": 16, "SYS_PTRACE": 19, "SYS_ADMIN": 21, "SYS_RESOURCE": 24, "BPF": 39,

@@ -26,12 +26,14 @@ func (env *testEnv) servicesAreExchanged(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = away.Namespaces().Delete(context.Background(), ns, metav1.DeleteOptions{}) })
+
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromInt32(8080)}},
 	}}
 	if _, err := away.Services(ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the pod is created", func(ctx context.Context) error {
 		// fails until the namespace has its ServiceAccount
 		_, err := away.Pods(ns).Create(ctx, appPod("web", nil), metav1.CreateOptions{})
@@ -40,12 +42,14 @@ func (env *testEnv) servicesAreExchanged(t *testing.T) {
 		}
 		return err
 	})
+
 	env.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--services", ns, "--timeout", waitTimeout.String())
 	out := env.spillway(t, "export", "web", "-n", ns, "--context", awayName, "--timeout", waitTimeout.String())
 	name := "web." + ns + ".svc.clusterset.local"
 	if !strings.Contains(out, name) {
 		t.Errorf("export does not name %s:\n%s", name, out)
 	}
+
 	env.startPod(t, ns, appPod("asks", map[string]string{corev1.LabelHostname: env.home.Nodes[0]}))
 	framework.Eventually(t, waitTimeout, "the Service of the other cluster answers at home", func(ctx context.Context) error {
 		out, err := env.command(ctx, env.kubectl, "--context", homeName, "-n", ns, "exec", "asks", "--", "/app", "get", "http://"+name+"/")
@@ -54,6 +58,7 @@ func (env *testEnv) servicesAreExchanged(t *testing.T) {
 		}
 		return err
 	})
+
 	for want, args := range map[string][]string{
 		"1 import (" + ns + "/web)":         {"status"},
 		"will stop working: " + ns + "/web": {"unpeer", awayName, "--dry-run"},

@@ -29,6 +29,7 @@ func (env *testEnv) ensurePeered(t testing.TB) {
 	if env.peered {
 		return
 	}
+
 	began := time.Now()
 	times := setupTimes{}
 	g, ctx := errgroup.WithContext(t.Context())
@@ -38,14 +39,17 @@ func (env *testEnv) ensurePeered(t testing.TB) {
 			return err
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
+
 	times.installed = time.Since(began)
 	env.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--timeout", waitTimeout.String())
 	times.peered = time.Since(began)
 	const ns = "first-pod"
 	defer env.deleteNamespace(ns)
+
 	env.createNamespace(t, ns, offloadLabels())
 	env.startPod(t, ns, offloadedPod("first"))
 	times.ready = time.Since(began)

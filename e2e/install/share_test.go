@@ -26,12 +26,14 @@ func TestShare_AnyReplica(t *testing.T) {
 	ns := env.testNamespace(t, offloadLabels())
 	env.createNamespace(t, ns+"-second", offloadLabels()) // the webhook is not called for a tenant with a single namespace
 	t.Cleanup(func() { env.deleteNamespace(ns + "-second") })
+
 	var remote string
 	framework.Eventually(t, waitTimeout, "the tenant namespace exists", func(ctx context.Context) error {
 		list, err := env.away.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 		if err != nil {
 			return err
 		}
+
 		for _, other := range list.Items {
 			if other.Annotations[v1alpha1.AnnotationOriginNamespace] == ns {
 				remote = other.Name
@@ -40,6 +42,7 @@ func TestShare_AnyReplica(t *testing.T) {
 		}
 		return fmt.Errorf("not among the %d tenant namespaces", len(list.Items))
 	})
+
 	framework.Eventually(t, waitTimeout, "both replicas are ready", func(ctx context.Context) error {
 		controller, err := env.away.Kube.AppsV1().Deployments(lab.SpillwayNamespace).Get(ctx, "spillway-controller", metav1.GetOptions{})
 		if err == nil && controller.Status.ReadyReplicas != 2 {
@@ -47,11 +50,13 @@ func TestShare_AnyReplica(t *testing.T) {
 		}
 		return err
 	})
+
 	no := false
 	pod := appPod("large", nil)
 	pod.Spec.PriorityClassName = "spillway-tenant"
 	pod.Spec.AutomountServiceAccountToken = &no
 	pod.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("5k")}
+
 	framework.Eventually(t, waitTimeout, "every request is denied by the quota", func(ctx context.Context) error {
 		results := make(chan error, requests)
 		for range requests {
@@ -61,6 +66,7 @@ func TestShare_AnyReplica(t *testing.T) {
 				results <- err
 			}()
 		}
+
 		var unexpected error
 		for range requests {
 			if err := <-results; err == nil ||

@@ -31,6 +31,7 @@ func TestUninstall(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for name, before := range env.baseline[s.Name()] {
 			if d := differences(footprints{name: before}, footprints{name: now[name]}); len(d) == 0 {
 				t.Errorf("%s: %s matches the baseline with Spillway installed, so the comparison proves nothing", s.Name(), name)
@@ -39,6 +40,7 @@ func TestUninstall(t *testing.T) {
 			}
 		}
 	}
+
 	t.Run("HelmRefuses", env.helmRefuses)
 	t.Run("PodsHome", env.uninstallRepatriatesPods)
 	if t.Failed() {
@@ -76,6 +78,7 @@ func (env *testEnv) uninstallRepatriatesPods(t *testing.T) {
 		if err == nil {
 			t.Fatalf("uninstall does not refuse:\n%s", out)
 		}
+
 		for _, pod := range env.podsOf(t, ns, "web") {
 			if !strings.Contains(out, ns+"/"+pod.Name) {
 				t.Errorf("the refusal does not name pod %s/%s:\n%s", ns, pod.Name, out)
@@ -84,6 +87,7 @@ func (env *testEnv) uninstallRepatriatesPods(t *testing.T) {
 				t.Errorf("pod %s is on %s: the refusal moved it", pod.Name, pod.Spec.NodeName)
 			}
 		}
+
 		t.Log(env.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes"))
 		env.markUnpeered()
 		framework.Eventually(t, waitTimeout, "the pods serve at home", func(ctx context.Context) error {
@@ -96,6 +100,7 @@ func (env *testEnv) uninstallRepatriatesPods(t *testing.T) {
 			return nil
 		})
 	})
+
 	t.Log(env.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
 	for _, s := range env.clusters() {
 		env.awaitBaseline(t, s, env.baseline[s.Name()])
@@ -116,6 +121,7 @@ func (env *testEnv) uninstallWithoutPeer(t *testing.T) {
 				t.Error(err)
 			}
 		}()
+
 		out := env.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes")
 		env.markUnpeered()
 		if !strings.Contains(out, awayName) {
@@ -123,6 +129,7 @@ func (env *testEnv) uninstallWithoutPeer(t *testing.T) {
 		}
 		t.Log(out)
 	})
+
 	env.awaitBaseline(t, env.home, env.baseline[homeName])
 	t.Log(env.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
 	env.awaitBaseline(t, env.away, env.baseline[awayName])
@@ -138,6 +145,7 @@ func (env *testEnv) deployPreferringPeer(t *testing.T, namespace, name string, r
 			MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpExists}},
 		}}},
 	}}
+
 	deployment := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.DeploymentSpec{
 		Replicas: &replicas, Selector: &metav1.LabelSelector{MatchLabels: pod.Labels},
 		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: pod.Labels}, Spec: pod.Spec},
@@ -146,11 +154,13 @@ func (env *testEnv) deployPreferringPeer(t *testing.T, namespace, name string, r
 	if _, err := env.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(), deployment, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the pods run on the virtual node", func(ctx context.Context) error {
 		pods, err := env.home.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil || len(pods.Items) != int(replicas) {
 			return errors.Join(err, fmt.Errorf("%d pods", len(pods.Items)))
 		}
+
 		for _, p := range pods.Items {
 			if p.Spec.NodeName != virtualNode || p.Status.Phase != corev1.PodRunning {
 				return fmt.Errorf("pod %s is %s on %q", p.Name, p.Status.Phase, p.Spec.NodeName)
@@ -173,6 +183,7 @@ func (env *testEnv) deployWithOffloadPolicy(t *testing.T, namespace, name string
 		}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the policy offloads a pod", func(ctx context.Context) error {
 		for _, p := range env.podsOf(t, namespace, name) {
 			switch {

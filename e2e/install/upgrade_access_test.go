@@ -83,6 +83,7 @@ func (u *upgradeLab) ageCredential() {
 			return nil
 		})
 	}
+
 	awaitIssueTime(time.Now().Add(waitTimeout))
 	issued := time.Now().AddDate(0, 0, -v1alpha1.DefaultRotateAfterDays-1)
 	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationCredentialIssueTime, issued.Format(time.RFC3339))
@@ -114,6 +115,7 @@ func (u *upgradeLab) rotateAndRevoke(wl *workload, first string) {
 	if after := u.peering(awayName, homeName).Status.Tenant.RenewalSecretName; after == before {
 		u.t.Errorf("the credential is still %s", after)
 	}
+
 	rotated := u.credential()
 	u.spillway(u.current, "revoke", homeName, "--context", awayName, timeout)
 	u.awaitUnauthorized("a revoked credential", rotated)
@@ -124,6 +126,7 @@ func (u *upgradeLab) rotateAndRevoke(wl *workload, first string) {
 		}
 		return err
 	})
+
 	u.spillway(u.current, "revoke", homeName, "--undo", "--context", awayName, timeout)
 	u.keepsWorking(wl, "restored")
 	u.awaitUnauthorized("after revoke --undo, the first credential", first)

@@ -68,20 +68,25 @@ func (u *upgradeLab) awaitCopies(provider, namespace string, want ...string) (ui
 				uids[kind+" "+o.Name] = o.UID
 			}
 		}
+
 		secrets, err := core.Secrets(metav1.NamespaceAll).List(ctx, ours)
 		if err != nil {
 			return err
 		}
+
 		services, err := core.Services(metav1.NamespaceAll).List(ctx, ours)
 		if err != nil {
 			return err
 		}
+
 		for _, o := range secrets.Items {
 			add("Secret", o.ObjectMeta)
 		}
+
 		for _, o := range services.Items {
 			add("Service", o.ObjectMeta)
 		}
+
 		if !slices.Equal(has, want) {
 			return fmt.Errorf("got %v", has)
 		}

@@ -87,6 +87,7 @@ func (env *testEnv) expectUpgradedPlacement(t *testing.T, ns string) {
 	if node.Labels[corev1.LabelHostname] != virtualNode {
 		t.Errorf("the virtual node lost its host name: %v", node.Labels)
 	}
+
 	env.startPod(t, ns, offloadedPod("later"))
 	later, err := env.away.Kube.CoreV1().Pods(env.remoteNamespace(t, ns)).Get(t.Context(), "later", metav1.GetOptions{})
 	if err != nil {
@@ -132,6 +133,7 @@ func (env *testEnv) rotateGatewayKeys(t *testing.T, namespace, url string) {
 	if out := env.spillway(t, "status", "--context", homeName); !strings.Contains(out, advice) {
 		t.Errorf("the status does not say that all nodes can read the keys:\n%s", out)
 	}
+
 	before := env.homeGatewayKey(t)
 	env.mustKubectl(t, "--context", homeName, "-n", lab.SpillwayNamespace, "delete", "secret", v1alpha1.TunnelSecret)
 	framework.Eventually(t, waitTimeout, "the peer knows the new key", func(context.Context) error {
@@ -140,11 +142,13 @@ func (env *testEnv) rotateGatewayKeys(t *testing.T, namespace, url string) {
 		}
 		return nil
 	})
+
 	env.tunnelIsUp(t)
 	env.awaitReachable(t, namespace, url, "a pod reaches the peer again")
 	if err := env.readGatewayKeys(t, env.activeGateway(t)); err != nil {
 		t.Errorf("a gateway's agent cannot read its keys: %v", err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the status no longer says that all nodes can read the keys", func(ctx context.Context) error {
 		out, err := env.run(ctx, "status", "--context", homeName)
 		if err == nil && strings.Contains(out, advice) {
@@ -187,6 +191,7 @@ func (env *testEnv) installRelease(t *testing.T, r lab.Release) {
 			return err
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
@@ -194,6 +199,7 @@ func (env *testEnv) installRelease(t *testing.T, r lab.Release) {
 		waitTimeout.String()); err != nil {
 		t.Fatal(err)
 	}
+
 	env.peered = true
 	env.tunnelIsUpWithLegacy(t, env.clusters()...)
 }
@@ -211,6 +217,7 @@ func (env *testEnv) loadRelease(t *testing.T, r lab.Release) string {
 	if err := env.loadImage(t.Context(), r.Version, filepath.Join(programs, "spillwayd")); err != nil {
 		t.Fatal(err)
 	}
+
 	return filepath.Join(programs, "spillway")
 }
 

@@ -102,11 +102,13 @@ func (env *testEnv) holdConnection(t *testing.T, pod *corev1.Pod, url string) fu
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	conn, err := env.dialFromPod(t.Context(), pod, net.JoinHostPort(request.URL.Hostname(), "80"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
+
 	results := make(chan error)
 	go func() {
 		var err error
@@ -122,6 +124,7 @@ func (env *testEnv) holdConnection(t *testing.T, pod *corev1.Pod, url string) fu
 			}
 		}
 	}()
+
 	return func(step string) {
 		t.Helper()
 		<-results
@@ -151,25 +154,31 @@ func (env *testEnv) dialFromPod(ctx context.Context, pod *corev1.Pod, address st
 	if err != nil {
 		return nil, fmt.Errorf("find the network namespace of pod %s: %w", pod.Name, err)
 	}
+
 	pid, err := env.lab.RealNodes().PID(pod.Spec.NodeName)
 	if err != nil {
 		return nil, err
 	}
+
 	ns, err := netns.GetFromPath(filepath.Join(fmt.Sprintf("/proc/%d/root", pid), path))
 	if err != nil {
 		return nil, err
 	}
 	defer ns.Close()
+
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	own, err := netns.Get()
 	if err != nil {
 		return nil, err
 	}
 	defer own.Close()
+
 	if err := netns.Set(ns); err != nil {
 		return nil, err
 	}
+
 	conn, err := (&net.Dialer{Timeout: waitTimeout}).DialContext(ctx, "tcp", address)
 	return conn, errors.Join(err, netns.Set(own))
 }

@@ -64,6 +64,7 @@ func TestUpgradeFromSecondRelease(t *testing.T) {
 			}
 			check("third-" + cluster)
 		}
+
 		u.upgradeAll(lab.ThirdRelease(), order, check)
 		u.rotateAndRevoke(shop, credential)
 	})
@@ -108,19 +109,23 @@ func newUpgradeLab(t *testing.T, from lab.Release, providers ...string) *upgrade
 	current, err := lab.BuildSpillway(t.Context(), os.Stderr)
 	u.check(err)
 	u.current = current
+
 	var clusters []lab.ClusterOptions
 	for _, name := range append([]string{homeName}, providers...) {
 		clusters = append(clusters, lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{{Count: 1}}})
 	}
+
 	u.lab, err = lab.Up(t.Context(), lab.Options{Clusters: clusters})
 	u.check(err)
 	t.Cleanup(u.down)
+
 	for _, c := range u.lab.Clusters() {
 		u.clusters[c.Name()], err = framework.NewClusterClients(t.Context(), c, "upgrade-test")
 		u.check(err)
 		u.spillway(released, "install", "--context", c.Name(), "--no-wait", "--no-tunnel", "--set", "controller.enabled=false")
 		u.startController(c.Name(), released)
 	}
+
 	for _, provider := range providers {
 		u.spillway(released, "peer", "--context", homeName, "--remote-context", provider, "--timeout", waitTimeout.String())
 	}
@@ -212,6 +217,7 @@ func (u *upgradeLab) startController(cluster, binDir string) {
 		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", cluster, "--webhook-address", "127.0.0.1:0"},
 	})
 	u.check(err)
+
 	framework.Eventually(u.t, waitTimeout, "the controller of "+cluster+" leads", func(ctx context.Context) error {
 		lease, err := s.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.ControllerLease, metav1.GetOptions{})
 		if err == nil && !started.Before(lease.Spec.RenewTime) {
@@ -235,6 +241,7 @@ func (u *upgradeLab) peeringsReady(ctx context.Context) error {
 			}
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -247,6 +254,7 @@ func TestNetworksWithThirdRelease(t *testing.T) {
 		_, err := u.clusters[cluster].Peerings.Patch(t.Context(), peering, types.MergePatchType, []byte(`{"spec":`+spec+`}`), metav1.PatchOptions{})
 		u.check(err)
 	}
+
 	await := func(what string, check func(*v1alpha1.Peering) bool) {
 		framework.Eventually(t, waitTimeout, what, func(ctx context.Context) error {
 			p, err := u.clusters[homeName].Peerings.Get(ctx, awayName, metav1.GetOptions{})
@@ -256,17 +264,20 @@ func TestNetworksWithThirdRelease(t *testing.T) {
 			return err
 		})
 	}
+
 	hasReason := func(reason string) func(*v1alpha1.Peering) bool {
 		return func(p *v1alpha1.Peering) bool {
 			c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionNetworksOpen)
 			return c != nil && c.Reason == reason && p.Status.Tunnel.OpenPods == ""
 		}
 	}
+
 	peer := exec.CommandContext(t.Context(), filepath.Join(u.current, "spillway"), "peer", "--kubeconfig", u.lab.Kubeconfig(),
 		"--context", homeName, "--remote-context", awayName, "--tunnel", "Off", "--home-dns-zone", "corp.internal")
 	if out, err := peer.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("is too old for borrow.dnsZones")) {
 		t.Errorf("a declaration in a consumer of 0.3: %v\n%s", err, out)
 	}
+
 	patch(awayName, homeName, `{"tunnel":{"mode":"Tunnel"}}`)
 	patch(homeName, awayName, `{"tunnel":{"mode":"Tunnel"}}`)
 	await("the networks are exchanged", func(p *v1alpha1.Peering) bool {

@@ -29,6 +29,7 @@ func TestUpgrade(t *testing.T) {
 	env.installRelease(t, previous)
 	ns := env.testNamespace(t, offloadLabels())
 	url := env.createOffloadedService(t, ns, 3)
+
 	twins := env.podIdentities(t, ns)
 	client := env.startLoad(t, ns, url)
 	for _, step := range []struct {
@@ -44,6 +45,7 @@ func TestUpgrade(t *testing.T) {
 		if step.cluster == env.away && !framework.IsLong() {
 			continue
 		}
+
 		what := fmt.Sprintf("%s of %s to %s", step.args[0], step.cluster.Name(), step.to)
 		old := step.cluster.spillwayPods(t)
 		began := time.Now()
@@ -73,6 +75,7 @@ func (s *testCluster) listSpillwayPods(ctx context.Context) (podsByUID, error) {
 			found[pod.UID] = pod
 		}
 	}
+
 	return found, nil
 }
 
@@ -100,9 +103,11 @@ func (s *testCluster) awaitRollout(t *testing.T, want string, old podsByUID) {
 		}
 		return nil
 	})
+
 	if len(now) != len(old) {
 		t.Errorf("%s has %d pods of Spillway, and had %d", s.Name(), len(now), len(old))
 	}
+
 	for _, pod := range now {
 		if image := pod.Spec.Containers[0].Image; !strings.HasSuffix(image, ":"+want) {
 			t.Errorf("pod %s of %s runs %s, want version %s", pod.Name, s.Name(), image, want)
@@ -134,6 +139,7 @@ func (env *testEnv) podIdentities(t *testing.T, namespace string) map[string]pod
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	found := map[string]podIdentity{}
 	for _, pod := range away.Items {
 		local, err := env.home.Kube.CoreV1().Pods(namespace).Get(t.Context(), pod.Name, metav1.GetOptions{})

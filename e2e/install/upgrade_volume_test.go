@@ -33,6 +33,7 @@ func (u *upgradeLab) mountVolume(wl *workload, name string) (twinPVC types.UID) 
 	pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
 	}}}
+
 	_, err := home.Kube.CoreV1().Pods(wl.namespace).Create(u.t.Context(), pod, metav1.CreateOptions{})
 	u.check(err)
 	framework.Eventually(u.t, waitTimeout, "pod "+pod.Name+" has a twin with a PVC", func(ctx context.Context) error {
@@ -40,10 +41,12 @@ func (u *upgradeLab) mountVolume(wl *workload, name string) (twinPVC types.UID) 
 		if err != nil {
 			return err
 		}
+
 		twin, err := provider.Pods(ns.Name).Get(ctx, pod.Name, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
+
 		pvc, err := provider.PersistentVolumeClaims(ns.Name).Get(ctx,
 			twin.Spec.Volumes[0].PersistentVolumeClaim.ClaimName, metav1.GetOptions{})
 		if err == nil {

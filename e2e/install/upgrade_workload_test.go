@@ -86,12 +86,14 @@ func (u *upgradeLab) addPod(wl *workload, name string) {
 		{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "key"}}},
 		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}},
 	}
+
 	// a new namespace has no ServiceAccount at first
 	framework.Eventually(u.t, waitTimeout, "pod "+name+" is accepted", func(ctx context.Context) error {
 		_, err := home.Kube.CoreV1().Pods(wl.namespace).Create(ctx, pod, metav1.CreateOptions{})
 		return err
 	})
 	wl.pods = append(wl.pods, name)
+
 	framework.Eventually(u.t, waitTimeout, "namespace "+wl.namespace+" runs with pod "+name, func(ctx context.Context) error {
 		uids, err := u.copiesAt(ctx, wl.provider, wl.namespace, name)
 		if err != nil {
@@ -123,6 +125,7 @@ func (u *upgradeLab) copiesAt(ctx context.Context, provider, namespace, value st
 	if err != nil {
 		return nil, err
 	}
+
 	core := u.clusters[provider].Kube.CoreV1()
 	secret, secretErr := core.Secrets(ns.Name).Get(ctx, "key", metav1.GetOptions{})
 	settings, settingsErr := core.ConfigMaps(ns.Name).Get(ctx, "settings", metav1.GetOptions{})
@@ -133,6 +136,7 @@ func (u *upgradeLab) copiesAt(ctx context.Context, provider, namespace, value st
 	if string(secret.Data["value"]) != value || settings.Data["value"] != value {
 		return nil, fmt.Errorf("the copies hold %q and %q, want %q", secret.Data["value"], settings.Data["value"], value)
 	}
+
 	return map[string]types.UID{
 		provider + " Namespace": ns.UID, provider + " Secret": secret.UID, provider + " ConfigMap": settings.UID,
 		provider + " Service": service.UID,
@@ -161,5 +165,6 @@ func (u *upgradeLab) recordPods(ctx context.Context, wl *workload, cluster, name
 		}
 		wl.uids[cluster+" Pod "+name] = pod.UID
 	}
+
 	return nil
 }

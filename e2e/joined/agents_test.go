@@ -40,6 +40,7 @@ func (a *nodeAgent) pid() int {
 	if err != nil {
 		return 0
 	}
+
 	netnsOf := func(pid int) string {
 		name, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid)) // empty if the process has just exited
 		return name
@@ -73,6 +74,7 @@ func processCommandLines() map[int][]byte {
 	if err != nil {
 		return out
 	}
+
 	for _, e := range entries {
 		if pid, err := strconv.Atoi(e.Name()); err == nil {
 			if command, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline")); err == nil {
@@ -92,10 +94,12 @@ func (env *testEnv) setFaultRules(ctx context.Context, rules ...string) error {
 	for _, r := range rules {
 		text += "add rule inet fault " + r + "\n"
 	}
+
 	cmd, err := env.lab.RealNodes().RouterCommand(ctx, "nft", "-f", "-")
 	if err != nil {
 		return err
 	}
+
 	cmd.Stdin = strings.NewReader(text)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("nft: %w: %s\n%s", err, out, text)

@@ -90,6 +90,7 @@ func BenchmarkPathMTU(b *testing.B) {
 		}
 		return up, down
 	}
+
 	baselineUp, baselineDown := throughput(home[0])
 	worstRatio := func(icmp bool) float64 {
 		env.changePathMTU(b, 9000, icmp, home, away)

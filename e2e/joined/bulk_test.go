@@ -69,12 +69,14 @@ func (env *testEnv) measureThroughput(ctx context.Context, from, to *caller, dur
 	if err != nil {
 		return 0, 0, err
 	}
+
 	var out, stderr bytes.Buffer
 	cmd.Stdout = &out
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		return 0, 0, fmt.Errorf("bulk transfer from %s to %s: %w: %s", from.pod, to.pod, errors.Join(err, ctx.Err()), stderr.String())
 	}
+
 	var r netbench.Result
 	if err := json.Unmarshal(out.Bytes(), &r); err != nil {
 		return 0, 0, err

@@ -79,12 +79,14 @@ func podMain() int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+
 	go serveTCP(l)
 	u, err := net.ListenUDP("udp4", &net.UDPAddr{Port: podPort})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+
 	go serveUDP(u)
 	fmt.Println("ready")
 	in := json.NewDecoder(os.Stdin)
@@ -96,6 +98,7 @@ func podMain() int {
 		if in.Decode(&c) != nil {
 			return 0
 		}
+
 		var a callResult
 		if c.Proto != "idle" {
 			a = c.do(&open)
@@ -114,6 +117,7 @@ func serveTCP(l net.Listener) {
 		if err != nil {
 			return
 		}
+
 		go func() {
 			defer c.Close()
 			fmt.Fprintln(c, c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap())
@@ -121,6 +125,7 @@ func serveTCP(l net.Listener) {
 			if _, err := io.ReadFull(c, first); err != nil {
 				return
 			}
+
 			switch string(first) {
 			case "flood!":
 				for data := make([]byte, 65536); err == nil; {
@@ -166,6 +171,7 @@ func (c call) do(open *stream) callResult {
 	case "api":
 		return c.api()
 	}
+
 	dialTimeout := 2 * time.Second
 	ioTimeout := 700 * time.Millisecond
 	tries := 5
@@ -176,6 +182,7 @@ func (c call) do(open *stream) callResult {
 		dialTimeout = briefTimeout
 		tries = 1
 	}
+
 	if c.Timeout > 0 {
 		dialTimeout = c.Timeout
 		tries = max(tries, int(c.Timeout/ioTimeout))
@@ -183,16 +190,19 @@ func (c call) do(open *stream) callResult {
 			ioTimeout = max(ioTimeout, c.Timeout)
 		}
 	}
+
 	conn, err := net.DialTimeout(c.Proto, c.To.String(), dialTimeout)
 	if err != nil {
 		return callResult{Error: err.Error()}
 	}
 	defer conn.Close()
+
 	for range tries { // path MTU discovery may drop the first large UDP packets
 		_ = conn.SetDeadline(time.Now().Add(ioTimeout))
 		if _, err = conn.Write([]byte(strings.Repeat("x", c.Size))); err != nil {
 			continue
 		}
+
 		reader := bufio.NewReaderSize(conn, 65536)
 		var source string
 		if source, err = reader.ReadString('\n'); err == nil {
@@ -204,6 +214,7 @@ func (c call) do(open *stream) callResult {
 			break
 		}
 	}
+
 	return callResult{Error: err.Error()}
 }
 
@@ -235,6 +246,7 @@ func (c call) flood() callResult {
 				return
 			}
 			defer conn.Close()
+
 			_ = conn.SetDeadline(begin.Add(c.Duration))
 			_, err = conn.Write([]byte("flood!"))
 			for buf := make([]byte, 65536); err == nil; {
@@ -249,6 +261,7 @@ func (c call) flood() callResult {
 			}
 		})
 	}
+
 	wg.Wait()
 	a := callResult{Bytes: int(bytes.Load())}
 	if len(failed) > 0 {
@@ -263,20 +276,24 @@ func (c call) ping() callResult {
 		return callResult{Error: err.Error()}
 	}
 	defer conn.Close()
+
 	m := icmp.Message{Type: ipv4.ICMPTypeEcho, Body: &icmp.Echo{ID: os.Getpid() & 0xffff, Data: make([]byte, c.Size)}}
 	data, err := m.Marshal(nil)
 	if err != nil {
 		return callResult{Error: err.Error()}
 	}
+
 	const interval = 500 * time.Millisecond
 	tries := max(3, int(c.Timeout/interval))
 	if c.Brief {
 		tries = 1
 	}
+
 	for range tries {
 		if _, err = conn.WriteTo(data, &net.IPAddr{IP: c.To.Addr().AsSlice()}); err != nil {
 			continue
 		}
+
 		_ = conn.SetReadDeadline(time.Now().Add(interval))
 		for buf := make([]byte, 65536); ; {
 			var n int
@@ -290,6 +307,7 @@ func (c call) ping() callResult {
 			}
 		}
 	}
+
 	return callResult{Error: err.Error()}
 }
 
@@ -304,6 +322,7 @@ func startCaller(t testing.TB, pod, node string, addr netip.Addr) *caller {
 		}
 		return errors.New("no such process")
 	})
+
 	c := &caller{pod: pod, addr: addr, node: node, pid: pid}
 	c.start(t, exec.CommandContext(t.Context(), "nsenter", "-t", strconv.Itoa(pid), "--net", os.Args[0]))
 	return c
@@ -318,10 +337,12 @@ func (c *caller) start(t testing.TB, cmd *exec.Cmd) {
 	if c.in, err = cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.out = bufio.NewReader(out)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -330,6 +351,7 @@ func (c *caller) start(t testing.TB, cmd *exec.Cmd) {
 		_ = c.in.Close()
 		_ = cmd.Wait()
 	})
+
 	if line, err := c.out.ReadString('\n'); err != nil || line != "ready\n" {
 		t.Fatalf("caller in %s: %q %v", c.pod, line, err)
 	}

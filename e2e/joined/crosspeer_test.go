@@ -146,6 +146,7 @@ func (env *testEnv) peerPodAlias(t *testing.T, viewer, owner string, pod netip.A
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, r := range p.Spec.Tunnel.Remote.Ranges {
 		for _, a := range p.Spec.Tunnel.Aliases {
 			if r.Kind == v1alpha1.RangePods && a.Range == r.CIDR {
@@ -153,6 +154,7 @@ func (env *testEnv) peerPodAlias(t *testing.T, viewer, owner string, pod netip.A
 			}
 		}
 	}
+
 	t.Fatalf("%s does not see the pods of %s", viewer, owner)
 	return netip.Addr{}
 }
@@ -188,8 +190,10 @@ func (x *exchange) testOffloaded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	setOffload(`"enabled"`)
 	defer setOffload("null")
+
 	away := x.testEnv.createPods(t, x.ns, "away", west, 1)[0]
 	framework.Eventually(t, waitTimeout, "a pod in west finds what east and west export", func(context.Context) error {
 		seen := map[string]bool{}
@@ -200,17 +204,20 @@ func (x *exchange) testOffloaded(t *testing.T) {
 			}
 			seen[as] = true
 		}
+
 		if len(seen) < 2 {
 			return errors.New("only one cluster answers")
 		}
 		return nil
 	})
+
 	web := x.testEnv.createPods(t, x.ns, "web", west, 1)[0]
 	framework.Eventually(t, waitTimeout, "far reaches east's export, including its pod in west", func(ctx context.Context) error {
 		to, err := x.importAddr(ctx, far)
 		if err != nil {
 			return err
 		}
+
 		seen := map[string]bool{}
 		for range 12 {
 			a := x.clients[far].call(call{Proto: "tcp", To: to, Size: 3000, Brief: true})
@@ -219,11 +226,13 @@ func (x *exchange) testOffloaded(t *testing.T) {
 			}
 			seen[a.Source] = true
 		}
+
 		if len(seen) < 2 {
 			return errors.New("only one pod answers")
 		}
 		return nil
 	})
+
 	pods := x.clusters[east].Kube.CoreV1().Pods(x.ns)
 	for _, name := range []string{away.pod, web.pod} {
 		if err := pods.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {

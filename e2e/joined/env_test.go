@@ -88,21 +88,26 @@ func startEnv(ctx context.Context) (env *testEnv, err error) {
 			env = nil
 		}
 	}()
+
 	if env.bin, err = lab.BuildSpillway(ctx, os.Stderr); err != nil {
 		return env, err
 	}
+
 	clusters := []lab.ClusterOptions{
 		{Name: east, Real: 2, PodCIDR: "10.1.0.0/16", ServiceCIDR: "10.2.0.0/16", Network: podNetwork(0)},
 		{Name: west, Real: 2, PodCIDR: "10.1.0.0/16", ServiceCIDR: "10.2.0.0/16", Network: podNetwork(1)},
 		{Name: far, Real: 1, PodCIDR: "10.1.128.0/17", ServiceCIDR: "10.3.0.0/16",
 			Network: cmp.Or(podNetwork(2), realnode.Flannel), Policies: podNetwork(2) != ""},
 	}
+
 	for i := range clusters {
 		clusters[i].KubeProxy = realnode.ProxyMode(os.Getenv(proxyModeEnvVar))
 	}
+
 	if env.lab, err = lab.Up(ctx, lab.Options{Progress: os.Stderr, Clusters: clusters}); err != nil {
 		return env, err
 	}
+
 	options := lab.SpillwayOptions{
 		Binary: filepath.Join(env.bin, "spillwayd"), Services: true,
 		Args: []string{"--alias-pools", sharedAliasPools()},
@@ -110,15 +115,18 @@ func startEnv(ctx context.Context) (env *testEnv, err error) {
 	if err := env.lab.StartSpillway(ctx, options); err != nil {
 		return env, err
 	}
+
 	gateways := 2
 	if podNetwork(0) != "" {
 		gateways = 1 // cover non-gateway nodes, which know less about these pod networks
 	}
+
 	for _, c := range env.lab.Clusters() {
 		if err := env.addCluster(ctx, c, gateways); err != nil {
 			return env, err
 		}
 	}
+
 	for _, provider := range []string{west, far} {
 		if out, err := env.peer(ctx, provider); err != nil {
 			return env, fmt.Errorf("peer: %w\n%s\n%s", err, out, env.agentLogs())
@@ -149,6 +157,7 @@ func (env *testEnv) addCluster(ctx context.Context, c *lab.Cluster, gateways int
 	if err != nil {
 		return err
 	}
+
 	s := &testCluster{found}
 	env.clusters[c.Name()] = s
 	for i, node := range s.Nodes {
@@ -159,12 +168,14 @@ func (env *testEnv) addCluster(ctx context.Context, c *lab.Cluster, gateways int
 		if _, err := s.Kube.CoreV1().Nodes().Patch(ctx, node, types.MergePatchType, label, metav1.PatchOptions{}); err != nil {
 			return err
 		}
+
 		a := &nodeAgent{env: env, side: s, node: node}
 		env.agents[node] = a
 		if err := errors.Join(a.install(ctx), a.start(ctx)); err != nil {
 			return fmt.Errorf("start the agent of %s: %w", node, err)
 		}
 	}
+
 	return nil
 }
 
@@ -249,6 +260,7 @@ func (env *testEnv) aliasOf(t testing.TB, viewer, owner string, a netip.Addr) ne
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, alias := range p.Spec.Tunnel.Aliases {
 		from := netip.MustParsePrefix(alias.Range)
 		to := netip.MustParsePrefix(alias.As)
@@ -273,14 +285,17 @@ func (env *testEnv) createPods(t testing.TB, namespace, name, provider string, c
 			pod.Spec.NodeSelector = framework.NodeSelector("spillway-" + provider)
 			pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 		}
+
 		for _, change := range changes {
 			change(pod)
 		}
+
 		if _, err := home.Kube.CoreV1().Pods(namespace).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		out = append(out, &caller{pod: pod.Name})
 	}
+
 	for i, c := range out {
 		out[i] = enterPod(t, home.Kube.CoreV1().Pods(namespace), c.pod)
 	}
@@ -327,12 +342,14 @@ func (env *testEnv) createNamespace(t testing.TB, apps ...string) string {
 	if podNetwork(0) != "" {
 		name += "-other" // podPID finds pods by name across the whole host, where another lab may be running
 	}
+
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
 		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	if _, err := kube.CoreV1().Namespaces().Create(t.Context(), ns, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = kube.CoreV1().Namespaces().Delete(context.Background(), name, metav1.DeleteOptions{}) })
+
 	for _, app := range apps {
 		svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: app}, Spec: corev1.ServiceSpec{
 			Selector: map[string]string{"app": app},
@@ -342,6 +359,7 @@ func (env *testEnv) createNamespace(t testing.TB, apps ...string) string {
 			t.Fatal(err)
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
 		_, err := kube.CoreV1().ServiceAccounts(name).Get(ctx, "default", metav1.GetOptions{})
 		return err

@@ -53,6 +53,7 @@ func (c *caller) awaitDNSSuffix(t *testing.T, query call, name string, kind uint
 	query.Proto = "lookup"
 	query.Name = name
 	query.QType = kind
+
 	framework.Eventually(t, waitTimeout, fmt.Sprintf("%s resolves %s %s", c.pod, dns.TypeToString[kind], name),
 		func(context.Context) error {
 			got := c.call(query)
@@ -144,6 +145,7 @@ func (x *exchange) testProblemsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	awaitExplain := func(cluster string, want ...string) {
 		t.Helper()
 		framework.Eventually(t, waitTimeout, "explain in "+cluster+" says "+want[0], func(ctx context.Context) error {
@@ -155,6 +157,7 @@ func (x *exchange) testProblemsReported(t *testing.T) {
 			return nil
 		})
 	}
+
 	lift := x.forbidImports(t, east)
 	create(west, "none", 8080)
 	awaitExplain(east, "is not imported", "exceeded quota")
@@ -163,6 +166,7 @@ func (x *exchange) testProblemsReported(t *testing.T) {
 	create(east, "remote", 80)
 	awaitExplain(east, `dropped: port `, "of cluster west", `service.cilium.io/affinity: "remote" is not supported`,
 		"it exports no port of the import")
+
 	framework.Eventually(t, waitTimeout, "the Service has an Event", func(ctx context.Context) error {
 		list, err := x.clusters[east].Kube.CoreV1().Events(x.ns).List(ctx,
 			metav1.ListOptions{FieldSelector: "involvedObject.kind=Service,reason=UnsupportedValue"})
@@ -171,6 +175,7 @@ func (x *exchange) testProblemsReported(t *testing.T) {
 		}
 		return err
 	})
+
 	for _, cluster := range []string{east, west} {
 		if err := x.clusters[cluster].Kube.CoreV1().Services(x.ns).Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
@@ -188,6 +193,7 @@ func (x *exchange) forbidImports(t *testing.T, cluster string) (lift func()) {
 	}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the quota is enforced", func(ctx context.Context) error {
 		probe := &mcs.ServiceImport{ObjectMeta: metav1.ObjectMeta{Name: "probe"},
 			Spec: mcs.ServiceImportSpec{Type: mcs.Headless, Ports: []mcs.ServicePort{}}}
@@ -197,6 +203,7 @@ func (x *exchange) forbidImports(t *testing.T, cluster string) (lift func()) {
 		}
 		return nil
 	})
+
 	return func() {
 		if err := quotas.Delete(t.Context(), "imports", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)

@@ -55,15 +55,18 @@ func (x *exchange) testPublicName(t *testing.T) {
 	if err := cluster.Apply(t.Context(), []byte(dnsEndpointCRD)); err != nil {
 		t.Fatal(err)
 	}
+
 	endpoints := client.Resource(clusterset.DNSEndpoints()).Namespace(x.ns)
 	framework.Eventually(t, waitTimeout, "the DNSEndpoint CRD is served", func(ctx context.Context) error {
 		_, err := endpoints.List(ctx, metav1.ListOptions{})
 		return err
 	})
+
 	const (
 		address = "192.0.2.10"
 		name    = "shop.example.com"
 	)
+
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "public"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
 		ExternalIPs: []string{address},
@@ -71,21 +74,25 @@ func (x *exchange) testPublicName(t *testing.T) {
 	if _, err := cluster.Kube.CoreV1().Services(x.ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	exports := x.mcs[east].ServiceExports(x.ns)
 	export := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: "public",
 		Annotations: map[string]string{v1alpha1.AnnotationDNSName: name}}}
 	if _, err := exports.Create(t.Context(), export, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	id, err := peeringclient.OwnID(t.Context(), cluster.Kube)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, name+" points to "+address, func(ctx context.Context) error {
 		endpoint, err := endpoints.Get(ctx, "public", metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
+
 		records := clusterset.RecordsOf(endpoint)
 		if len(records) != 1 || records[0].DNSName != name || records[0].RecordType != "A" ||
 			!slices.Equal(records[0].Targets, []string{address}) ||
@@ -94,18 +101,21 @@ func (x *exchange) testPublicName(t *testing.T) {
 		}
 		return nil
 	})
+
 	if framework.IsLong() { // this subtest compiles ExternalDNS
 		t.Run("ExternalDNS", func(t *testing.T) { x.expectExternalDNSRecord(t, east, name, address, clusterset.Name(id)) })
 	}
 	if err := exports.Delete(t.Context(), "public", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the DNSEndpoint is deleted with the export", func(ctx context.Context) error {
 		if _, err := endpoints.Get(ctx, "public", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("the DNSEndpoint still exists: %v", err)
 		}
 		return nil
 	})
+
 	if err := cluster.Kube.CoreV1().Services(x.ns).Delete(t.Context(), "public", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -21,15 +21,18 @@ func (x *exchange) expectExternalDNSRecord(t *testing.T, cluster string, want ..
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	kubeconfig, err := clientcmd.LoadFromFile(x.lab.Kubeconfig())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	kubeconfig.CurrentContext = cluster
 	config := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := clientcmd.WriteToFile(*kubeconfig, config); err != nil {
 		t.Fatal(err)
 	}
+
 	run := exec.CommandContext(t.Context(), program, "--source=crd", "--provider=inmemory", "--inmemory-zone=example.com",
 		"--registry=noop", "--once", "--kubeconfig="+config, "--namespace="+x.ns)
 	run.Env = os.Environ()
@@ -37,6 +40,7 @@ func (x *exchange) expectExternalDNSRecord(t *testing.T, cluster string, want ..
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", lab.ExternalDNS, err, out)
 	}
+
 	for line := range strings.Lines(string(out)) {
 		found := strings.Contains(line, "CREATE")
 		for _, part := range want {

@@ -26,6 +26,7 @@ func TestExporterLost(t *testing.T) {
 	x.export(t, far)
 	x.awaitImportedFrom(t, east, east, far)
 	x.awaitBackends(t, east, east, far)
+
 	node := x.clusters[far].Nodes[0]
 	for _, loss := range []struct {
 		what  string
@@ -49,19 +50,23 @@ func TestExporterLost(t *testing.T) {
 		loss.check()
 		neverFails(t, 3*time.Second, "far lost "+loss.what+": east keeps answering", x.onlyEastAnswers(t, requestTimeout))
 	}
+
 	if err := x.clusters[far].Restart(t.Context(), lab.APIServer); err != nil {
 		t.Fatal(err)
 	}
+
 	x.reboot(t, far, node)
 	if err := x.agents[node].start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the tunnel is up",
 		func(ctx context.Context) error { return x.clusters[east].tunnelUpIs(true, far)(ctx) })
 	pods := x.clusters[far].Kube.CoreV1().Pods(x.ns)
 	if err := pods.Delete(t.Context(), x.web[far].pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the old pod is gone", func(ctx context.Context) error {
 		_, err := pods.Get(ctx, x.web[far].pod, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
@@ -69,6 +74,7 @@ func TestExporterLost(t *testing.T) {
 		}
 		return cmp.Or(err, errors.New("the pod still exists"))
 	})
+
 	x.web[far] = x.createPod(t, far, "web")
 	x.awaitBackends(t, east, east, far)
 }
@@ -80,6 +86,7 @@ func (x *exchange) onlyEastAnswers(t *testing.T, timeout time.Duration) func(con
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client := x.clients[east]
 	return func(context.Context) error {
 		for range 30 {

@@ -91,6 +91,7 @@ func (x *exchange) watchImported(t testing.TB, matches func(*discoveryv1.Endpoin
 			}
 		}},
 	})
+
 	go informer.RunWithContext(t.Context())
 	return store, arrived
 }
@@ -103,10 +104,12 @@ func (x *exchange) exportWithEndpoints(ctx context.Context, name string, number,
 		AddressType: discoveryv1.AddressTypeIPv4,
 		Ports:       []discoveryv1.EndpointPort{{Name: ptr.To("http"), Port: ptr.To[int32](80), Protocol: ptr.To(corev1.ProtocolTCP)}},
 	}
+
 	for i := range endpoints {
 		n := number*endpoints + i
 		slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{Addresses: []string{fmt.Sprintf("10.1.%d.%d", 100+n/250, 1+n%250)}})
 	}
+
 	_, err := kube.CoreV1().Services(x.ns).Create(ctx, &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Name: "http", Port: 80}}},
 	}, metav1.CreateOptions{})

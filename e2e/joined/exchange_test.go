@@ -77,11 +77,13 @@ func newExchange(t testing.TB, env *testEnv) *exchange {
 	if podNetwork(0) != "" {
 		x.ns += "-other"
 	}
+
 	for name, cluster := range env.clusters {
 		client, err := mcsclient.NewForConfig(cluster.Config())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		x.mcs[name] = client
 		namespaces := cluster.Kube.CoreV1().Namespaces()
 		if _, err := namespaces.Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: x.ns}},
@@ -89,6 +91,7 @@ func newExchange(t testing.TB, env *testEnv) *exchange {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = namespaces.Delete(context.Background(), x.ns, metav1.DeleteOptions{}) })
+
 		service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.ServiceSpec{
 			Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
 		}}
@@ -96,10 +99,12 @@ func newExchange(t testing.TB, env *testEnv) *exchange {
 			t.Fatal(err)
 		}
 	}
+
 	for name := range env.clusters {
 		x.web[name] = x.createPod(t, name, "web")
 		x.clients[name] = x.createPod(t, name, "client")
 	}
+
 	x.setExchangedNamespaces(t, x.ns)
 	t.Cleanup(func() { x.setExchangedNamespaces(t, "none") })
 	return x
@@ -164,14 +169,17 @@ func (x *exchange) awaitBackends(t *testing.T, cluster string, from ...string) {
 		}
 		want[seen.String()] = true
 	}
+
 	if len(want) != len(from) {
 		t.Fatalf("several clusters see the same source address: %v", want)
 	}
+
 	framework.Eventually(t, waitTimeout, fmt.Sprintf("%v answer in %s", from, cluster), func(ctx context.Context) error {
 		to, err := x.importAddr(ctx, cluster)
 		if err != nil {
 			return err
 		}
+
 		got := map[string]bool{}
 		for range 12 {
 			a := c.call(call{Proto: "tcp", To: to, Size: 10, Brief: true})
@@ -180,6 +188,7 @@ func (x *exchange) awaitBackends(t *testing.T, cluster string, from ...string) {
 			}
 			got[a.Source] = true
 		}
+
 		if !maps.Equal(got, want) {
 			return fmt.Errorf("the caller was seen as %v, want %v", slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)))
 		}
@@ -194,10 +203,12 @@ func (x *exchange) testTypeConflict(t *testing.T) {
 	if err := services.Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	older, err := x.mcs[east].ServiceExports(x.ns).Get(t.Context(), "web", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// A creationTimestamp has whole seconds, and the cluster ID breaks a tie.
 	framework.Eventually(t, waitTimeout, "a new export would be newer than that of east", func(context.Context) error {
 		if time.Since(older.CreationTimestamp.Time) < time.Second {
@@ -205,6 +216,7 @@ func (x *exchange) testTypeConflict(t *testing.T) {
 		}
 		return nil
 	})
+
 	x.export(t, far) // before its Service exists
 	x.awaitExportCondition(t, far, mcs.ServiceExportConditionValid, metav1.ConditionFalse, string(mcs.ServiceExportReasonNoService))
 	headless := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.ServiceSpec{
@@ -214,6 +226,7 @@ func (x *exchange) testTypeConflict(t *testing.T) {
 	if _, err := services.Create(t.Context(), headless, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	x.awaitExportCondition(t, far, mcs.ServiceExportConditionConflict, metav1.ConditionTrue, string(mcs.ServiceExportReasonTypeConflict))
 	x.awaitExportCondition(t, far, mcs.ServiceExportConditionReady, metav1.ConditionTrue, string(mcs.ServiceExportReasonExported))
 	x.awaitImportedFrom(t, east, east, west, far)
@@ -221,10 +234,12 @@ func (x *exchange) testTypeConflict(t *testing.T) {
 	if _, err := x.importAddr(t.Context(), far); err != nil {
 		t.Fatalf("the newer export has changed the import in its own cluster: %v", err)
 	}
+
 	export, err := x.mcs[far].ServiceExports(x.ns).Get(t.Context(), "web", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	export.Annotations = map[string]string{v1alpha1.AnnotationExportTo: "nobody"}
 	if _, err := x.mcs[far].ServiceExports(x.ns).Update(t.Context(), export, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
@@ -243,16 +258,19 @@ func (x *exchange) awaitImportedFrom(t *testing.T, cluster string, from ...strin
 		}
 		want = append(want, id)
 	}
+
 	slices.Sort(want)
 	framework.Eventually(t, waitTimeout, fmt.Sprintf("%s imports from %v", cluster, from), func(ctx context.Context) error {
 		imported, err := x.mcs[cluster].ServiceImports(x.ns).Get(ctx, "web", metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
+
 		var got []string
 		for _, c := range imported.Status.Clusters {
 			got = append(got, c.Cluster)
 		}
+
 		if !slices.Equal(got, want) {
 			return fmt.Errorf("got clusters %v, want %v", got, want)
 		}
@@ -285,6 +303,7 @@ func (x *exchange) testNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config.Data["Corefile"] = strings.Replace(config.Data["Corefile"], "kubernetes cluster.local",
 		"kubernetes clusterset.local cluster.local", 1)
 	config.Data["Corefile"] = strings.Replace(config.Data["Corefile"], "ttl 5", "multicluster clusterset.local\n        ttl 5", 1)
@@ -294,6 +313,7 @@ func (x *exchange) testNames(t *testing.T) {
 	if _, err := configs.Update(t.Context(), config, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	x.clusters[east].replaceDNS(t)
 	c := x.clients[east]
 	framework.Eventually(t, waitTimeout, "the import's name resolves", func(ctx context.Context) error {
@@ -307,6 +327,7 @@ func (x *exchange) testNames(t *testing.T) {
 		}
 		return nil
 	})
+
 	servers := map[string]call{"": {ResolvConf: c.resolvConf()},
 		" through the agent": {To: netip.MustParseAddrPort(v1alpha1.SetNameserver4)}}
 	headless := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "direct",
@@ -314,14 +335,17 @@ func (x *exchange) testNames(t *testing.T) {
 		ClusterIP: corev1.ClusterIPNone, Selector: map[string]string{"app": "web"},
 		Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
 	}}
+
 	services := x.clusters[west].Kube.CoreV1().Services(x.ns)
 	if _, err := services.Create(t.Context(), headless, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	id, err := peeringclient.OwnID(t.Context(), x.clusters[west].Kube)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pod := x.aliasOf(t, east, west, x.web[west].addr).String()
 	zone := "." + x.ns + ".svc.clusterset.local."
 	for _, row := range []struct {
@@ -345,6 +369,7 @@ func (x *exchange) testNames(t *testing.T) {
 			})
 		}
 	}
+
 	if a := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(pod), podPort), Size: 10,
 		Timeout: requestTimeout}); a.Error != "" {
 		t.Errorf("the pod of a headless Service does not answer: %s", a.Error)
@@ -368,11 +393,13 @@ func (x *exchange) testFallback(t *testing.T) {
 		}
 		return created
 	}
+
 	service(west, "web", map[string]string{"service.cilium.io/global": "true"})
 	local := service(east, "both", map[string]string{v1alpha1.AnnotationJoin: v1alpha1.JoinFallback})
 	to := netip.AddrPortFrom(netip.MustParseAddr(local.Spec.ClusterIP), podPort)
 	c := x.clients[east]
 	alias := x.aliasOf(t, west, east, c.addr)
+
 	answers := func(from netip.Addr) func(context.Context) error {
 		return func(context.Context) error {
 			for range 5 {
@@ -383,12 +410,14 @@ func (x *exchange) testFallback(t *testing.T) {
 			return nil
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "the other cluster answers", answers(alias))
 	own := x.createPod(t, east, "both")
 	framework.Eventually(t, waitTimeout, "the local pod answers", answers(c.addr))
 	if err := x.clusters[east].Kube.CoreV1().Pods(x.ns).Delete(t.Context(), own.pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the other cluster answers again", answers(alias))
 	for _, cluster := range []string{west, east} { // testUnexport expects no remaining exports
 		if err := x.clusters[cluster].Kube.CoreV1().Services(x.ns).Delete(t.Context(), "both", metav1.DeleteOptions{}); err != nil {
@@ -413,6 +442,7 @@ func (x *exchange) testControllerRestart(t *testing.T) {
 	if err := x.clusters[west].Kill(t.Context(), lab.APIServer); err != nil {
 		t.Fatal(err)
 	}
+
 	restartAPIServer := func() error { return x.clusters[west].Restart(context.Background(), lab.APIServer) }
 	to, err := x.importAddr(t.Context(), east)
 	if err := errors.Join(err, x.clusters[east].Restart(t.Context(), lab.Spillwayd)); err != nil {
@@ -425,6 +455,7 @@ func (x *exchange) testControllerRestart(t *testing.T) {
 		x.awaitBackends(t, east, east, west)
 		x.clusters[west].resetAPIClients(t)
 	}()
+
 	neverFails(t, 5*time.Second, "calls are answered", func(context.Context) error {
 		if a := x.clients[east].call(call{Proto: "tcp", To: to, Size: 10, Timeout: requestTimeout}); a.Error != "" {
 			return errors.New(a.Error)
@@ -438,6 +469,7 @@ func (x *exchange) testUnexport(t *testing.T) {
 	if err := x.mcs[east].ServiceExports(x.ns).Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	x.awaitBackends(t, west, west)
 	x.awaitBackends(t, east, west)
 	to := netip.AddrPortFrom(x.aliasOf(t, west, east, x.web[east].addr), podPort)
@@ -447,9 +479,11 @@ func (x *exchange) testUnexport(t *testing.T) {
 		}
 		return nil
 	})
+
 	if err := x.mcs[west].ServiceExports(x.ns).Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	for cluster, client := range x.mcs {
 		framework.Eventually(t, waitTimeout, cluster+" imports nothing", func(ctx context.Context) error {
 			list, err := client.ServiceImports(x.ns).List(ctx, metav1.ListOptions{})
@@ -471,12 +505,14 @@ func (x *exchange) exportNew(t testing.TB, name string) time.Duration {
 	if _, err := x.clusters[west].Kube.CoreV1().Services(x.ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	exports := x.mcs[west].ServiceExports(x.ns)
 	began := time.Now()
 	if _, err := exports.Create(t.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name}},
 		metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	problem := ""
 	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, waitTimeout, true, func(ctx context.Context) (bool, error) {
 		imported, err := x.mcs[east].ServiceImports(x.ns).Get(ctx, name, metav1.GetOptions{})
@@ -484,6 +520,7 @@ func (x *exchange) exportNew(t testing.TB, name string) time.Duration {
 			problem = fmt.Sprintf("no ServiceImport with an address: %v", err)
 			return false, nil
 		}
+
 		// The timeout grows with the wait: a dropped SYN adds little to the result, and a slow machine still gets its
 		// answer.
 		to := netip.AddrPortFrom(netip.MustParseAddr(imported.Spec.IPs[0]), podPort)
@@ -494,6 +531,7 @@ func (x *exchange) exportNew(t testing.TB, name string) time.Duration {
 	}); err != nil {
 		t.Fatalf("%s does not answer: %v: %s", name, err, problem)
 	}
+
 	took := time.Since(began)
 	if err := exports.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)

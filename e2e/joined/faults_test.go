@@ -34,10 +34,12 @@ func (env *testEnv) agentReport(ctx context.Context, node string) (report.Node, 
 			return env.lab.RealNodes().Dial(ctx, node, address)
 		},
 	}}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://127.0.0.1:9640/report", nil)
 	if err != nil {
 		return r, err
 	}
+
 	response, err := client.Do(request)
 	if err != nil {
 		return r, fmt.Errorf("get report of %s: %w", node, err)
@@ -61,6 +63,7 @@ func (env *testEnv) slotHolder(t testing.TB, cluster string) string {
 			}
 			name = r.Holders[0]
 		}
+
 		return nil
 	})
 	return name
@@ -105,15 +108,18 @@ func TestTunnelDown(t *testing.T) {
 func (env *testEnv) partitionAndHeal(t testing.TB) (down, up time.Duration) {
 	t.Helper()
 	defer env.clearFaults(t)
+
 	both := func(want bool) func(context.Context) error {
 		return func(ctx context.Context) error {
 			return errors.Join(env.clusters[east].tunnelUpIs(want, west)(ctx), env.clusters[west].tunnelUpIs(want, east)(ctx))
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "the tunnel is up", both(true))
 	if err := env.setFaultRules(t.Context(), env.dropRules(east, west, "")...); err != nil {
 		t.Fatal(err)
 	}
+
 	down = framework.Eventually(t, waitTimeout, "both sides report the tunnel down", both(false))
 	env.clearFaults(t)
 	return down, framework.Eventually(t, waitTimeout, "both sides report the tunnel up again", both(true))
@@ -141,6 +147,7 @@ func (env *testEnv) awaitReportedEndpoint(t *testing.T, cluster, peer string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := net.JoinHostPort(node.Status.Addresses[0].Address, fmt.Sprint(v1alpha1.TunnelPort))
 	// A tunnel may still be on TLS after an earlier partition. The side that accepted that connection knows no address.
 	matches := func(endpoint, transport string) bool {
@@ -154,6 +161,7 @@ func (env *testEnv) awaitReportedEndpoint(t *testing.T, cluster, peer string) {
 		if paths := p.Status.Tunnel.Paths; len(paths) != 1 || paths[0].Node != holder || !matches(paths[0].Endpoint, paths[0].Transport) {
 			return fmt.Errorf("the Peering has the paths %+v", paths)
 		}
+
 		r, err := env.agentReport(ctx, holder)
 		if err == nil && !slices.ContainsFunc(r.Paths, func(p report.Path) bool { return p.Peer == peer && matches(p.Endpoint, p.Transport) }) {
 			err = fmt.Errorf("%s reports the paths %+v", holder, r.Paths)
@@ -180,10 +188,12 @@ func (env *testEnv) killGatewayAgent(t testing.TB, home []*caller, away *caller)
 	for _, h := range home {
 		h.startStream(t, away)
 	}
+
 	if err := env.agents[holder].kill(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	defer env.rejoin(t, holder)
+
 	env.awaitFailover(t, holder)
 	for _, h := range home {
 		a := h.endStream(t)
@@ -236,15 +246,18 @@ func (env *testEnv) killGatewayNode(t testing.TB) (outage, stall time.Duration) 
 	if other.node == holder {
 		other = home[1]
 	}
+
 	other.startStream(t, away)
 	if err := env.clusters[east].Kill(t.Context(), holder); err != nil {
 		t.Fatal(err)
 	}
+
 	env.awaitFailover(t, holder)
 	a := other.endStream(t)
 	if err := env.clusters[east].Restart(t.Context(), holder); err != nil {
 		t.Fatal(err)
 	}
+
 	env.rejoin(t, holder)
 	env.awaitConnectivity(t, []*caller{other}, []*caller{away})
 	return a.Outage, a.Stall
@@ -258,6 +271,7 @@ func TestAPIServersDown(t *testing.T) {
 	away := env.createPods(t, ns, "away", west, 1)
 	env.awaitConnectivity(t, home, away)
 	defer func() { env.awaitRecovery(t, ns, home, away[0]) }()
+
 	for _, name := range []string{east, west} {
 		if err := env.clusters[name].Kill(t.Context(), lab.APIServer); err != nil {
 			t.Fatal(err)
@@ -268,13 +282,16 @@ func TestAPIServersDown(t *testing.T) {
 			}
 		}()
 	}
+
 	for _, h := range home {
 		h.startStream(t, away[0])
 	}
+
 	framework.Sleep(t, 4*time.Second) // the agents lose their watches meanwhile
 	for _, h := range home {
 		h.endStream(t)
 	}
+
 	env.restartAgents(t)
 	framework.Eventually(t, waitTimeout, "flows pass after all agents started without an API server", func(context.Context) error {
 		if a := home[1].call(call{Proto: "tcp", To: netip.AddrPortFrom(away[0].addr, podPort), Size: 10}); a.Error != "" {
@@ -318,11 +335,13 @@ func (s *testCluster) replaceDNS(t *testing.T) {
 	if err := pods.DeleteCollection(t.Context(), metav1.DeleteOptions{}, servers); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "a new DNS server is ready in "+s.Name(), func(ctx context.Context) error {
 		list, err := pods.List(ctx, servers)
 		if err != nil {
 			return err
 		}
+
 		for _, pod := range list.Items {
 			if all := pod.Status.ContainerStatuses; pod.DeletionTimestamp == nil && len(all) > 0 && all[0].Ready {
 				return nil
@@ -339,14 +358,17 @@ func (env *testEnv) awaitRecovery(t *testing.T, ns string, home []*caller, away 
 	env.clusters[west].resetAPIClients(t)
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "after"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "home"}, Ports: []corev1.ServicePort{{Port: podPort}}}}
+
 	svc, err := env.clusters[east].Kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	clusterIPs := map[*caller]string{away: env.awaitClusterIP(t, west, env.remoteNamespace(t, west, ns), svc.Name)}
 	for _, h := range home {
 		clusterIPs[h] = svc.Spec.ClusterIP
 	}
+
 	for c, address := range clusterIPs {
 		framework.Eventually(t, waitTimeout, "a new Service is reachable from "+c.node, func(context.Context) error {
 			if a := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(address), podPort), Size: 10}); a.Error != "" {
@@ -362,6 +384,7 @@ func (env *testEnv) awaitRecovery(t *testing.T, ns string, home []*caller, away 
 func TestOverTLS(t *testing.T) {
 	env := sharedEnv(t)
 	defer env.clearFaults(t)
+
 	ns := env.createNamespace(t, "away", "home")
 	home := env.createPods(t, ns, "home", "", 2)
 	away := env.createPods(t, ns, "away", west, 1)
@@ -369,6 +392,7 @@ func TestOverTLS(t *testing.T) {
 	if err := env.setFaultRules(t.Context(), env.dropRules(east, west, "meta l4proto udp")...); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the tunnel is down", env.clusters[east].tunnelUpIs(false, west))
 	framework.Eventually(t, waitTimeout, "the tunnel is up over TLS", env.clusters[east].tunnelUpIs(true, west))
 	holder := env.slotHolder(t, east)
@@ -376,23 +400,28 @@ func TestOverTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	transports := ""
 	for _, p := range r.Paths {
 		transports += fmt.Sprintf(" %s:%s", p.Peer, p.Transport)
 	}
+
 	for _, h := range home {
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
 			env.expectSource(t, h, call{Proto: proto, To: netip.AddrPortFrom(away[0].addr, podPort), Size: 3000},
 				env.aliasOf(t, west, east, h.addr))
 		}
 	}
+
 	other, err := env.agentReport(t.Context(), env.slotHolder(t, west))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range other.Paths {
 		transports += fmt.Sprintf(" %s:%s", p.Peer, p.Transport)
 	}
+
 	if !strings.Contains(transports, "TLS") {
 		t.Errorf("no path uses TLS:%s", transports)
 	}

@@ -29,14 +29,17 @@ func TestHomeAddresses(t *testing.T) {
 	env.createPods(t, ns, "home", "", 1)
 	env.createExternalService(t, ns)
 	kube := env.clusters[east].Kube.CoreV1()
+
 	svc, err := kube.Services(ns).Get(t.Context(), "home", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dnsAtHome, err := kube.Services("kube-system").Get(t.Context(), "kube-dns", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address := netip.AddrPortFrom(netip.MustParseAddr(svc.Spec.ClusterIP), podPort)
 	for _, provider := range []string{west, far} {
 		away := env.createPods(t, ns, provider, provider, 1, func(pod *corev1.Pod) {
@@ -44,11 +47,13 @@ func TestHomeAddresses(t *testing.T) {
 			pod.Spec.DNSConfig = &corev1.PodDNSConfig{Nameservers: []string{dnsAtHome.Spec.ClusterIP},
 				Searches: []string{ns + ".svc.cluster.local"}}
 		})[0]
+
 		remote := env.remoteNamespace(t, provider, ns)
 		remoteIP := env.awaitClusterIP(t, provider, remote, "home")
 		if same := remoteIP == svc.Spec.ClusterIP; same != (provider == west) {
 			t.Errorf("at %s, Service %s of home has the address %s", provider, svc.Spec.ClusterIP, remoteIP)
 		}
+
 		env.awaitReachable(t, away, "a Service at its home cluster IP", address)
 		fqdn := "home." + ns + ".svc.cluster.local."
 		env.awaitDNSAnswer(t, away, dns.TypeA, "home", fqdn+" A "+remoteIP)
@@ -56,6 +61,7 @@ func TestHomeAddresses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		env.awaitDNSAnswer(t, away, dns.TypePTR, ptr, ptr+" PTR "+fqdn)
 		legacy := netip.AddrPortFrom(netip.MustParseAddr(env.awaitClusterIP(t, provider, remote, "legacy")), podPort)
 		env.awaitReachable(t, away, "an external host", legacy)
@@ -82,10 +88,12 @@ func (env *testEnv) createExternalService(t *testing.T, ns string) {
 	if out, err := address.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	cmd, err := env.lab.RealNodes().RouterCommand(t.Context(), os.Args[0])
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	(&caller{pod: "the external host"}).start(t, cmd)
 	kube := env.clusters[east].Kube
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "legacy"},
@@ -93,12 +101,14 @@ func (env *testEnv) createExternalService(t *testing.T, ns string) {
 	if _, err := kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	slice := &discoveryv1.EndpointSlice{
 		ObjectMeta:  metav1.ObjectMeta{Name: "legacy-1", Labels: map[string]string{discoveryv1.LabelServiceName: "legacy"}},
 		AddressType: discoveryv1.AddressTypeIPv4,
 		Ports:       []discoveryv1.EndpointPort{{Port: ptr.To(int32(podPort))}},
 		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{externalHostIP}}},
 	}
+
 	if _, err := kube.DiscoveryV1().EndpointSlices(ns).Create(t.Context(), slice, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

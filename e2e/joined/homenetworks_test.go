@@ -59,6 +59,7 @@ func (env *testEnv) startDatabase(t *testing.T) {
 			t.Errorf("%s: %v\n%s", script, err, out)
 		}
 	}
+
 	router(t.Context(), fmt.Sprintf(`ip address add 192.168.77.10/32 dev lo; ip address add 192.168.77.11/32 dev lo
 		nft 'add table ip lan; add chain ip lan in { type filter hook input priority 0; }; add chain ip lan pre { type nat hook prerouting priority -100; }'
 		nft 'add rule ip lan in tcp dport %d ip saddr != %s drop; add rule ip lan pre ip daddr 192.168.77.10 tcp dport %d dnat to 192.168.77.10:%[1]d'`,
@@ -66,6 +67,7 @@ func (env *testEnv) startDatabase(t *testing.T) {
 	t.Cleanup(func() {
 		router(context.Background(), "ip address del 192.168.77.10/32 dev lo; ip address del 192.168.77.11/32 dev lo; nft delete table ip lan")
 	})
+
 	cmd, err := env.lab.RealNodes().RouterCommand(t.Context(), os.Args[0])
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +83,7 @@ func (env *testEnv) servePrivateZone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config.Data["Corefile"] += "corp.internal:53 hr.internal:53 {\n    kubernetes corp.internal hr.internal\n}\n"
 	if _, err := configs.Update(t.Context(), config, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
@@ -153,6 +156,7 @@ func TestHomeNetworksOfNativePods(t *testing.T) {
 	database := netip.AddrPortFrom(netip.MustParseAddr(databaseIP), podPort)
 	env.declare(t, "--home-network", database.String())
 	t.Cleanup(func() { env.declare(t, "--home-network", "none") })
+
 	list := func(cluster, peer string, open bool) {
 		t.Helper()
 		peerings := env.clusters[cluster].Peerings
@@ -161,6 +165,7 @@ func TestHomeNetworksOfNativePods(t *testing.T) {
 			if err != nil {
 				return err
 			}
+
 			p.Spec.Services = cmp.Or(p.Spec.Services, &v1alpha1.ServiceExchange{Namespaces: []string{"native"}})
 			if open {
 				p.Spec.Services.NetworkNamespaces = []string{metav1.NamespaceDefault}
@@ -170,19 +175,23 @@ func TestHomeNetworksOfNativePods(t *testing.T) {
 					p.Spec.Services = nil
 				}
 			}
+
 			_, err = peerings.Update(t.Context(), p, metav1.UpdateOptions{})
 			return err
 		}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	list(west, east, true)
 	defer list(west, east, false)
+
 	var pods []*caller
 	for _, node := range env.clusters[west].Nodes {
 		pods = append(pods, env.createProviderPod(t, node))
 		expectClosed(t, pods[len(pods)-1], database, "before the consumer has listed the namespace")
 	}
+
 	for _, open := range []bool{true, false} {
 		list(east, west, open)
 		for _, pod := range pods {
@@ -200,6 +209,7 @@ func TestHomeNetworksOfOtherTenant(t *testing.T) {
 	own := env.createPods(t, ns, "own", west, 1)[0]
 	env.declare(t, "--home-network", database.String())
 	t.Cleanup(func() { env.declare(t, "--home-network", "none") })
+
 	if out, err := env.spillway(t.Context(), "peer", "--context", far, "--remote-context", west, "--timeout", waitTimeout.String()); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
@@ -208,22 +218,26 @@ func TestHomeNetworksOfOtherTenant(t *testing.T) {
 			t.Errorf("unpeer: %v\n%s", err, out)
 		}
 	})
+
 	ns += "-other"
 	kube := env.clusters[far].Kube.CoreV1()
 	pod := appPod(ns, "other")
 	pod.Spec.NodeSelector = framework.NodeSelector("spillway-" + west)
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
+
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	if _, err := kube.Namespaces().Create(t.Context(), namespace, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = kube.Namespaces().Delete(context.Background(), ns, metav1.DeleteOptions{}) })
+
 	framework.Eventually(t, waitTimeout, "the other tenant has a pod", func(ctx context.Context) error {
 		_, err := kube.Pods(ns).Create(ctx, pod, metav1.CreateOptions{}) // fails until the ServiceAccount exists
 		return err
 	})
 	other := enterPod(t, kube.Pods(ns), pod.Name)
 	expectReach(t, own, database, true, "a twin of east reaches the database")
+
 	for _, to := range env.databaseAddrs(t, database) {
 		expectClosed(t, other, to, "another tenant")
 	}
@@ -245,12 +259,14 @@ func (env *testEnv) databaseAddrs(t *testing.T, database netip.AddrPort) []netip
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	targets := []netip.AddrPort{database}
 	for _, a := range network.OwnNetworks(p) {
 		if a.Range.Contains(database.Addr()) {
 			targets = append(targets, netip.AddrPortFrom(a.As.Addr(), database.Port()))
 		}
 	}
+
 	if len(targets) != 2 {
 		t.Fatalf("the database has no alias: %+v", p.Spec.Tunnel.Remote.NetworkAliases)
 	}
@@ -280,6 +296,7 @@ func (env *testEnv) expectPrivateZone(t *testing.T, ns string, twin, elsewhere *
 	if _, err := env.clusters[east].Kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	record := name + ". A " + env.awaitClusterIP(t, east, ns, "lan")
 	lookup := func(c *caller, name string) callResult {
 		return c.call(call{Proto: "lookup", Name: name, QType: dns.TypeA, ResolvConf: c.resolvConf(), LastRecord: true})
@@ -292,6 +309,7 @@ func (env *testEnv) expectPrivateZone(t *testing.T, ns string, twin, elsewhere *
 			return nil
 		})
 	}
+
 	if got := lookup(twin, "lan."+ns+".svc.hr.internal."); got.Source != "" {
 		t.Errorf("a twin resolves an undeclared zone: %+v", got)
 	}

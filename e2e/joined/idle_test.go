@@ -29,6 +29,7 @@ func TestIdleConnections(t *testing.T) {
 	x := &exchange{testEnv: env}
 	x.setExchangedNamespaces(t, ns)
 	t.Cleanup(func() { x.setExchangedNamespaces(t, "none") })
+
 	home := env.createPods(t, ns, "near", "", 2)
 	away := env.createPods(t, ns, "far", west, 1)
 	pods := slices.Concat(home, away)
@@ -40,6 +41,7 @@ func TestIdleConnections(t *testing.T) {
 		}
 		return err
 	})
+
 	idleStep(t, "listen", pods...)
 	for app, clients := range map[string][]*caller{"near": away, "far": home} {
 		service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: app}, Spec: corev1.ServiceSpec{
@@ -49,6 +51,7 @@ func TestIdleConnections(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		to := netip.AddrPortFrom(netip.MustParseAddr(service.Spec.ClusterIP), idlePort)
 		for _, client := range slices.Repeat(clients, 4) { // to reach the pods of both nodes
 			framework.Eventually(t, waitTimeout, client.pod+" connects to Service "+app, func(context.Context) error {
@@ -59,6 +62,7 @@ func TestIdleConnections(t *testing.T) {
 			})
 		}
 	}
+
 	for _, cluster := range []string{east, west} {
 		for _, node := range env.clusters[cluster].Nodes {
 			if err := errors.Join(env.agents[node].kill(t.Context()), env.agents[node].start(t.Context())); err != nil {
@@ -67,6 +71,7 @@ func TestIdleConnections(t *testing.T) {
 			env.slotHolder(t, cluster)
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "the tunnel is up", env.clusters[east].tunnelUpIs(true, west))
 	for _, step := range []string{"push", "reply", "confirm"} {
 		idleStep(t, step, pods...)
@@ -115,6 +120,7 @@ func (c *idleConns) do(step string, to netip.AddrPort) error {
 	case "confirm":
 		return receiveByte(c.server...)
 	}
+
 	return fmt.Errorf("unknown step %q", step)
 }
 

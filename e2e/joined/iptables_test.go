@@ -73,10 +73,12 @@ func newEnvWithWorkers(t *testing.T) *testEnv {
 			t.Error(err)
 		}
 	})
+
 	var err error
 	if env.bin, err = lab.BuildSpillway(t.Context(), os.Stderr); err != nil {
 		t.Fatal(err)
 	}
+
 	clusters := []lab.ClusterOptions{{Name: east, Real: 3, PodCIDR: "10.1.0.0/16"}, {Name: west, Real: 2, PodCIDR: "10.1.0.0/16"}}
 	if env.lab, err = lab.Up(t.Context(), lab.Options{Progress: os.Stderr, Clusters: clusters}); err != nil {
 		t.Fatal(err)
@@ -85,6 +87,7 @@ func newEnvWithWorkers(t *testing.T) *testEnv {
 		lab.SpillwayOptions{Binary: filepath.Join(env.bin, "spillwayd"), Services: true}); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range clusters {
 		if err := env.addCluster(t.Context(), env.lab.Cluster(c.Name), c.Real-1); err != nil {
 			t.Fatal(err)
@@ -104,6 +107,7 @@ func (env *testEnv) simulateTailscale(t *testing.T, cluster string) {
 		env.runOnNode(t, node, "ip tuntap add tailscale0 mode tun; ip link set tailscale0 up; ip route add 100.100.100.100 dev tailscale0 table 52; "+
 			"iptables -A INPUT ! -i tailscale0 -s "+tailscaleCIDR+" -j DROP")
 	}
+
 	framework.Eventually(t, waitTimeout, "the agents report Tailscale's route", func(ctx context.Context) error {
 		lease, err := s.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.RoutesLease, metav1.GetOptions{})
 		if err == nil && !slices.ContainsFunc(v1alpha1.ParseNodeRoutes(lease.Annotations).CIDRs(),
@@ -135,6 +139,7 @@ func (env *testEnv) forwardPolicyDrop(t *testing.T, home, away *caller) {
 	if a := home.call(call{Proto: "tcp", To: netip.AddrPortFrom(away.addr, podPort), Size: 10, Brief: true}); a.Error == "" {
 		t.Fatal("a new connection passes the gateway despite the policy DROP")
 	}
+
 	advice := regexp.MustCompile(`(?s)fails at "forward policy".* on ` + gateway + " run `([^`]+)`")
 	var match []string
 	framework.Eventually(t, waitTimeout, "doctor names the node and the rules", func(ctx context.Context) error {
@@ -146,6 +151,7 @@ func (env *testEnv) forwardPolicyDrop(t *testing.T, home, away *caller) {
 		t.Log(out)
 		return nil
 	})
+
 	env.runOnNode(t, gateway, match[1])
 	env.awaitBidirectional(t, home, away)
 	env.awaitHealthy(t)

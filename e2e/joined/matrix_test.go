@@ -43,10 +43,12 @@ func TestMatrix(t *testing.T) {
 					}
 				}
 			}
+
 			svc, err := env.clusters[east].Kube.CoreV1().Services(ns).Get(t.Context(), provider, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			checks += 2
 			service := call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(svc.Spec.ClusterIP), podPort), Size: 3000}
 			framework.Eventually(t, waitTimeout, "the Service has reached "+h.node, func(context.Context) error {
@@ -55,9 +57,11 @@ func TestMatrix(t *testing.T) {
 				}
 				return nil
 			})
+
 			env.expectSource(t, h, service, env.aliasOf(t, provider, east, h.addr))
 			env.expectAPIServerReachable(t, h, provider)
 		}
+
 		if provider == west && podNetwork(0) == realnode.Blocks {
 			env.expectNewBlockReachable(t, ns, away[0])
 		}
@@ -75,6 +79,7 @@ func (env *testEnv) awaitConnectivity(t testing.TB, home, away []*caller) {
 			t.Log(env.diagnostics()) // before cleanup deletes the pods
 		}
 	}()
+
 	for _, h := range home {
 		for _, a := range away {
 			framework.Eventually(t, waitTimeout, h.pod+" on "+h.node+" reaches "+a.pod, func(context.Context) error {
@@ -108,6 +113,7 @@ func (env *testEnv) expectAPIServerReachable(t *testing.T, from *caller, provide
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	addr, err := netip.ParseAddrPort(p.Status.Tunnel.APIAddress)
 	if err != nil {
 		t.Fatalf("status.tunnel.apiAddress: %v", err)
@@ -141,6 +147,7 @@ func (env *testEnv) expectOnlyServicePortOpen(t *testing.T, namespace string, tw
 	if _, err := env.clusters[east].Kube.CoreV1().Services(namespace).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	home := env.createPods(t, namespace, "narrow", "", 1)
 	env.awaitConnectivity(t, []*caller{twin}, []*caller{{pod: home[0].pod, addr: env.aliasOf(t, west, east, home[0].addr)}})
 	if a := twin.call(call{Proto: "udp", To: netip.AddrPortFrom(env.aliasOf(t, west, east, home[0].addr), podPort),
@@ -156,6 +163,7 @@ func TestIsolation(t *testing.T) {
 	home := env.createPods(t, ns, "closed", "", 2) // endpoints of no Service
 	away := env.createPods(t, ns, "away", west, 1)
 	env.awaitConnectivity(t, home, away)
+
 	var tried []string
 	try := func(from *caller, proto string, to netip.AddrPort) {
 		tried = append(tried, to.String())
@@ -163,11 +171,13 @@ func TestIsolation(t *testing.T) {
 			t.Errorf("%s reaches %s by %s", from.pod, to, proto)
 		}
 	}
+
 	for _, h := range home { // pods at home that no Service selects
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
 			try(away[0], proto, netip.AddrPortFrom(env.aliasOf(t, west, east, h.addr), podPort))
 		}
 	}
+
 	env.expectOnlyServicePortOpen(t, ns, away[0])
 	for _, node := range env.clusters[west].Nodes { // the kubelets, SSH and agents of the provider's nodes
 		n, err := env.clusters[west].Kube.CoreV1().Nodes().Get(t.Context(), node, metav1.GetOptions{})
@@ -178,11 +188,13 @@ func TestIsolation(t *testing.T) {
 			try(home[0], "tcp", netip.AddrPortFrom(env.aliasOf(t, east, west, netip.MustParseAddr(n.Status.Addresses[0].Address)), port))
 		}
 	}
+
 	neighbor := away[0].addr // addresses next to the twin's
 	for range 5 {
 		neighbor = neighbor.Next()
 		try(home[0], "icmp", netip.AddrPortFrom(neighbor, 0))
 	}
+
 	refused := uint64(0)
 	for _, node := range append(env.clusters[west].Nodes, env.clusters[east].Nodes...) {
 		r, err := env.agentReport(t.Context(), node)
@@ -193,6 +205,7 @@ func TestIsolation(t *testing.T) {
 			refused += c.Packets
 		}
 	}
+
 	if refused == 0 {
 		t.Error("no packet was counted as refused")
 	}

@@ -40,11 +40,13 @@ func (env *testEnv) limitedPath(t testing.TB) (home []*caller, away *caller) {
 	env.awaitConnectivity(t, home, []*caller{away})
 	env.startBulkServer(t, away)
 	t.Cleanup(func() { env.setPathMTU(t, defaultMTU, true) })
+
 	for _, c := range []string{east, west} {
 		bridge := env.clusterPlan(c).Bridge
 		env.runOnRouter(t, "tc qdisc replace dev "+bridge+" root tbf rate "+pathRate+" burst 64kb latency 50ms")
 		t.Cleanup(func() { env.runOnRouter(t, "tc qdisc del dev "+bridge+" root") })
 	}
+
 	framework.Eventually(t, waitTimeout, "bulk TCP passes", func(ctx context.Context) error { return env.tryBulk(ctx, home[0], away) })
 	return home, away
 }
@@ -58,6 +60,7 @@ func (env *testEnv) changePathMTU(t testing.TB, mtu int, icmp bool, home []*call
 		framework.Eventually(t, waitTimeout, what+"bulk TCP passes from "+h.node,
 			func(ctx context.Context) error { return env.tryBulk(ctx, h, away) })
 	}
+
 	framework.Eventually(t, waitTimeout, what+"the tunnel is up and needs no fragments", func(ctx context.Context) error {
 		if tunnelMTU := env.tunnelMTU(t); tunnelMTU >= mtu {
 			return fmt.Errorf("the MTU inside the tunnel is %d", tunnelMTU)
@@ -77,6 +80,7 @@ func (env *testEnv) setPathMTU(t testing.TB, mtu int, icmp bool) {
 		script += "nft 'add table inet pathmtu; add chain inet pathmtu output { type filter hook output priority 0; }; " +
 			"add rule inet pathmtu output icmp type destination-unreachable drop'\n"
 	}
+
 	for i, direction := range [][2]realnode.ClusterPlan{{e, p}, {p, e}} {
 		from := direction[0]
 		to := direction[1]
@@ -87,6 +91,7 @@ func (env *testEnv) setPathMTU(t testing.TB, mtu int, icmp bool) {
 				to.NodeCIDR, to.Bridge, table, mtu, table, from.NodeCIDR, table)
 		}
 	}
+
 	linkMTU := max(mtu, defaultMTU)
 	for _, c := range []string{east, west} {
 		plan := env.clusterPlan(c)
@@ -95,6 +100,7 @@ func (env *testEnv) setPathMTU(t testing.TB, mtu int, icmp bool) {
 		}
 		script += fmt.Sprintf("ip link set %s mtu %d\n", plan.Bridge, linkMTU)
 	}
+
 	env.runOnRouter(t, script)
 	for _, c := range []string{east, west} {
 		for _, n := range env.clusterPlan(c).Nodes {
@@ -110,6 +116,7 @@ func (env *testEnv) tunnelMTU(t testing.TB) int {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range r.Paths {
 		if p.Peer == west {
 			return p.MTU

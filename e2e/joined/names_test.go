@@ -92,6 +92,7 @@ func (env *testEnv) createHeadlessService(t *testing.T, ns string) {
 	if _, err := kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	pod := appPod("db-0", "db")
 	pod.Spec.Hostname = "db-0"
 	pod.Spec.Subdomain = "db"
@@ -129,11 +130,13 @@ func (env *testEnv) expectProviderDNSUnchanged(t *testing.T, ns, node, name stri
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = kube.CoreV1().Namespaces().Delete(context.Background(), ns, metav1.DeleteOptions{}) })
+
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "front"},
 		Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: podPort}}}}
 	if svc, err = kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the ServiceAccount of the provider's namespace", func(ctx context.Context) error {
 		_, err := kube.CoreV1().ServiceAccounts(ns).Get(ctx, "default", metav1.GetOptions{})
 		return err
@@ -143,6 +146,7 @@ func (env *testEnv) expectProviderDNSUnchanged(t *testing.T, ns, node, name stri
 	if _, err := kube.CoreV1().Pods(ns).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	own := enterPod(t, kube.CoreV1().Pods(ns), pod.Name)
 	want := name + " A " + svc.Spec.ClusterIP
 	env.awaitDNSAnswer(t, own, dns.TypeA, name, want) // through the cluster's DNS server
@@ -190,6 +194,7 @@ func (c call) lookup() callResult {
 		names = config.NameList(c.Name)
 		server = net.JoinHostPort(config.Servers[0], config.Port)
 	}
+
 	client := dns.Client{Timeout: cmp.Or(c.Timeout, 5*time.Second)}
 	last := ""
 	for _, name := range names {
@@ -197,6 +202,7 @@ func (c call) lookup() callResult {
 		if err != nil {
 			return callResult{Error: fmt.Sprintf("%s at %s: %v", name, server, err)}
 		}
+
 		if len(answer.Answer) > 0 {
 			if c.LastRecord {
 				slices.Reverse(answer.Answer)
@@ -206,5 +212,6 @@ func (c call) lookup() callResult {
 		}
 		last += name + " " + dns.RcodeToString[answer.Rcode] + ", "
 	}
+
 	return callResult{Error: last + "at " + server}
 }

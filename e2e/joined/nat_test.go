@@ -27,6 +27,7 @@ func TestNATOnOneSide(t *testing.T) {
 			t.Errorf("peer again without NAT: %v\n%s", err, out)
 		}
 	}()
+
 	ns := env.createNamespace(t, "home", "away")
 	home := env.createPods(t, ns, "home", "", 2)
 	away := env.createPods(t, ns, "away", west, 1)
@@ -36,6 +37,7 @@ func TestNATOnOneSide(t *testing.T) {
 		"none", "--timeout", waitTimeout.String()); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
+
 	env.awaitTraffic(t, home[0], away[0])
 	for _, h := range home {
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
@@ -47,6 +49,7 @@ func TestNATOnOneSide(t *testing.T) {
 			}
 		}
 	}
+
 	env.resetNAT(t, "50000-51000")
 	env.awaitTraffic(t, home[0], away[0])
 }
@@ -72,10 +75,12 @@ func (env *testEnv) resetNAT(t *testing.T, ports string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	router, err := env.lab.RealNodes().RouterPID()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.CommandContext(t.Context(), "nsenter", "-t", strconv.Itoa(router), "--net", os.Args[0])
 	cmd.Env = append(os.Environ(), roleEnvVar+"=forget")
 	if out, err := cmd.CombinedOutput(); err != nil {

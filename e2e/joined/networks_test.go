@@ -43,6 +43,7 @@ func TestNetworks(t *testing.T) {
 		tests += "|TestServices|TestIsolation|TestOpenByPolicy|TestHomeDNS|TestFromOutside|TestHomeAddresses"
 		sets = append(sets, []string{"blocks", "blocks", "blocks"}, []string{"pools", "pools", "pools"}, []string{"flat", "flat", "flat"})
 	}
+
 	for i, set := range sets {
 		t.Run(strings.Join(set, ","), func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^("+tests+")$")
@@ -50,6 +51,7 @@ func TestNetworks(t *testing.T) {
 			if i == 0 {
 				cmd.Env = append(cmd.Env, proxyModeEnvVar+"="+string(realnode.NFTables))
 			}
+
 			out, err := cmd.CombinedOutput()
 			t.Logf("%s", out)
 			if err != nil {
@@ -68,10 +70,12 @@ func (env *testEnv) expectNewBlockReachable(t *testing.T, namespace string, from
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pod := env.createPods(t, namespace, "late", "", 1, func(pod *corev1.Pod) { pod.Spec.NodeName = worker })[0]
 	if !block.Contains(pod.addr) {
 		t.Fatalf("the pod has the address %s, and the new block is %s", pod.addr, block)
 	}
+
 	framework.Eventually(t, waitTimeout, "the peer reaches a pod in a new block", func(context.Context) error {
 		if a := from.call(call{Proto: "tcp", To: netip.AddrPortFrom(env.aliasOf(t, west, east, pod.addr), podPort),
 			Size: 10, Brief: true}); a.Error != "" {

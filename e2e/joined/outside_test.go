@@ -25,6 +25,7 @@ func TestFromOutside(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	outside := &caller{pod: "the external client"}
 	outside.start(t, cmd)
 	nodes := env.clusterPlan(east).Nodes
@@ -40,13 +41,16 @@ func TestFromOutside(t *testing.T) {
 		if svc, err = env.clusters[east].Kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		targets := map[string]netip.AddrPort{}
 		for _, n := range nodes {
 			targets[n.Name] = netip.AddrPortFrom(n.Addr, uint16(svc.Spec.Ports[0].NodePort))
 		}
+
 		if len(svc.Spec.ExternalIPs) > 0 {
 			targets["external"] = netip.AddrPortFrom(nodes[0].Addr, podPort)
 		}
+
 		for via, to := range targets {
 			framework.Eventually(t, waitTimeout, name+" through "+via, func(context.Context) error {
 				if got := outside.call(call{Proto: "tcp", To: to, Size: 3000}); got.Error != "" {

@@ -30,10 +30,12 @@ func TestPolicies(t *testing.T) {
 	guests := append(env.createPods(t, ns, "guest", far, 1), env.createPods(t, ns, "guest", "", 1, atHome)...)
 	others := append(env.createPods(t, ns, "other", far, 1), env.createPods(t, ns, "other", "", 1, atHome)...)
 	remote := env.remoteNamespace(t, far, ns)
+
 	twin, err := env.clusters[far].Kube.CoreV1().Pods(remote).Get(t.Context(), server.pod, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	twinIP := netip.MustParseAddr(twin.Status.PodIP)
 	reach := func(from *caller) string {
 		target := server.addr
@@ -42,6 +44,7 @@ func TestPolicies(t *testing.T) {
 		}
 		return from.call(call{Proto: "tcp", To: netip.AddrPortFrom(target, podPort), Size: 10, Brief: true}).Error
 	}
+
 	awaitAccess := func(what string, want map[*caller]bool) {
 		t.Helper()
 		framework.Eventually(t, waitTimeout, what, func(context.Context) error {
@@ -54,6 +57,7 @@ func TestPolicies(t *testing.T) {
 			return errors.Join(errs...)
 		})
 	}
+
 	awaitAccess("all pods are admitted without a policy",
 		map[*caller]bool{guests[0]: true, guests[1]: true, others[0]: true, others[1]: true})
 	policies := env.clusters[east].Kube.NetworkingV1().NetworkPolicies(ns)
@@ -69,15 +73,18 @@ func TestPolicies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the policy is copied to the provider", func(ctx context.Context) error {
 		_, err := env.clusters[far].Kube.NetworkingV1().NetworkPolicies(remote).Get(ctx, "guests", metav1.GetOptions{})
 		return err
 	})
+
 	want := map[*caller]bool{guests[0]: true, guests[1]: true}
 	if enforced := podNetwork(2) != ""; enforced {
 		want[others[0]] = false
 		want[others[1]] = false
 	}
+
 	awaitAccess("the policy is enforced", want)
 	if err := policies.Delete(t.Context(), "guests", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)

@@ -26,23 +26,27 @@ func TestRebootEveryNode(t *testing.T) {
 	home := env.createPods(t, ns, "home", "", 2)
 	away := env.createPods(t, ns, "away", west, 2)
 	env.awaitConnectivity(t, home, away)
+
 	for _, name := range []string{east, west} {
 		for _, node := range env.clusters[name].Nodes {
 			active := env.slotHolder(t, name) == node
 			if active != (name == east) && !framework.IsLong() {
 				continue
 			}
+
 			env.reboot(t, name, node)
 			// in a real cluster, the kubelet restarts the DaemonSet's pod
 			if err := env.agents[node].start(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			framework.Eventually(t, waitTimeout, "the tunnel is up", func(ctx context.Context) error {
 				if err := env.clusters[east].tunnelUpIs(true, west)(ctx); err != nil {
 					return err
 				}
 				return env.clusters[west].tunnelUpIs(true, east)(ctx)
 			})
+
 			home = env.reenterPods(t, ns, home)
 			away = env.reenterPods(t, ns, away)
 			for _, h := range home {
@@ -50,6 +54,7 @@ func TestRebootEveryNode(t *testing.T) {
 					env.awaitBidirectional(t, h, a)
 				}
 			}
+
 			if !framework.IsLong() {
 				break
 			}
@@ -64,6 +69,7 @@ func (env *testEnv) reboot(t *testing.T, cluster, node string) {
 	if err := env.clusters[cluster].Kill(t.Context(), node); err != nil {
 		t.Fatal(err)
 	}
+
 	before, err := kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(t.Context(), node, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -71,6 +77,7 @@ func (env *testEnv) reboot(t *testing.T, cluster, node string) {
 	if err := env.clusters[cluster].Restart(t.Context(), node); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, node+" is Ready", func(ctx context.Context) error {
 		lease, err := kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, node, metav1.GetOptions{})
 		if err != nil {
@@ -79,10 +86,12 @@ func (env *testEnv) reboot(t *testing.T, cluster, node string) {
 		if !before.Spec.RenewTime.Before(lease.Spec.RenewTime) {
 			return errors.New("its Lease is not renewed")
 		}
+
 		n, err := kube.CoreV1().Nodes().Get(ctx, node, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
+
 		for _, c := range n.Status.Conditions {
 			if c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue {
 				return nil
@@ -101,12 +110,14 @@ func (env *testEnv) reenterPods(t *testing.T, namespace string, old []*caller) [
 		if syscall.Kill(c.pid, 0) == nil {
 			continue
 		}
+
 		var addr netip.Addr
 		framework.Eventually(t, waitTimeout, "pod "+c.pod+" runs again", func(ctx context.Context) error {
 			pod, err := env.clusters[east].Kube.CoreV1().Pods(namespace).Get(ctx, c.pod, metav1.GetOptions{})
 			if err != nil {
 				return err
 			}
+
 			pid := podPID(c.pod)
 			own, err := exec.CommandContext(ctx, "nsenter", "-t", fmt.Sprint(pid), "--net", "ip", "-4", "-o", "addr",
 				"show", "eth0").CombinedOutput()
@@ -117,10 +128,12 @@ func (env *testEnv) reenterPods(t *testing.T, namespace string, old []*caller) [
 				!strings.Contains(string(own), fmt.Sprintf(".%d/", addr.As4()[3])) {
 				err = fmt.Errorf("status says %s, the pod has %s", addr, own) // aliases preserve the last byte
 			}
+
 			return err
 		})
 		out[i] = startCaller(t, c.pod, c.node, addr)
 	}
+
 	return out
 }
 

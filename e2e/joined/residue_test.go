@@ -29,9 +29,11 @@ func TestNodeCleanup(t *testing.T) {
 			}
 		}
 	})
+
 	if t.Failed() {
 		t.FailNow()
 	}
+
 	slices.Sort(nodes)
 	before := env.networkSnapshots(t, nodes)
 	for _, node := range nodes {
@@ -39,6 +41,7 @@ func TestNodeCleanup(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	peer := func(ctx context.Context) {
 		for _, provider := range []string{west, far} {
 			if out, err := env.peer(ctx, provider); err != nil {
@@ -56,19 +59,23 @@ func TestNodeCleanup(t *testing.T) {
 		}
 		peer(context.Background())
 	})
+
 	framework.Eventually(t, waitTimeout, "west's sample pods have their addresses from after the reboot", func(ctx context.Context) error {
 		_, err := env.sampledNodes(ctx, west, east)
 		return err
 	})
+
 	for _, provider := range []string{west, far} {
 		framework.Eventually(t, waitTimeout, "the tunnel to "+provider+" is up", env.clusters[east].tunnelUpIs(true, provider))
 	}
+
 	peered := env.networkSnapshots(t, nodes)
 	for _, provider := range []string{west, far} {
 		if out, err := env.spillway(t.Context(), "unpeer", "--context", east, "--remote-context", provider); err != nil {
 			t.Fatalf("unpeer: %v\n%s", err, out)
 		}
 	}
+
 	added := 0
 	differing := 0
 	for _, node := range nodes {
@@ -79,6 +86,7 @@ func TestNodeCleanup(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	after := env.networkSnapshots(t, nodes)
 	for _, node := range nodes {
 		added += len(subtractLines(peered[node], before[node]))
@@ -91,9 +99,11 @@ func TestNodeCleanup(t *testing.T) {
 			t.Errorf("%s: removed: %s", node, line)
 		}
 	}
+
 	if added == 0 {
 		t.Error("the snapshots did not change while peered, so the comparison proves nothing")
 	}
+
 	t.Logf("%d nodes: %d lines of links, addresses, routes, rules, neighbours, nftables and settings while peered that were not there before; %d differ afterwards",
 		len(nodes), added, differing)
 }
@@ -144,10 +154,12 @@ func (env *testEnv) networkSnapshots(t *testing.T, nodes []string) map[string][]
 			if time.Since(since) < time.Second {
 				return fmt.Errorf("the snapshot is still changing")
 			}
+
 			return nil
 		})
 		out[node] = strings.Split(strings.TrimSpace(last), "\n")
 	}
+
 	return out
 }
 

@@ -135,6 +135,7 @@ func (env *testEnv) offloadedOperator(t *testing.T, ns string, pod *caller) (o o
 			config.BearerToken = string(secret.Data["token-0"])
 		}
 	}
+
 	o.must(env.clusters[east].Kube.RbacV1().RoleBindings(ns).Create(t.Context(), &rbacv1.RoleBinding{
 		ObjectMeta: metav1.ObjectMeta{Name: "operator"}, RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: "cluster-admin"},
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: ns, Name: "default"}},

@@ -26,11 +26,13 @@ func (env *testEnv) remoteNamespace(t testing.TB, provider, namespace string) st
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, ns := range list.Items {
 		if ns.Annotations[v1alpha1.AnnotationOriginNamespace] == namespace {
 			return ns.Name
 		}
 	}
+
 	t.Fatalf("%s has no namespace for %s", provider, namespace)
 	return ""
 }
@@ -43,6 +45,7 @@ func TestServices(t *testing.T) {
 	home := env.createPods(t, ns, "home", "", 2)
 	away := env.createPods(t, ns, "away", west, 2)
 	env.awaitConnectivity(t, home, away)
+
 	remote := env.remoteNamespace(t, west, ns)
 	address := func(name string) netip.AddrPort {
 		var svc *corev1.Service
@@ -52,6 +55,7 @@ func TestServices(t *testing.T) {
 		})
 		return netip.AddrPortFrom(netip.MustParseAddr(svc.Spec.ClusterIP), podPort)
 	}
+
 	for _, name := range []string{"home", "away"} {
 		to := address(name)
 		for _, a := range away {
@@ -64,9 +68,11 @@ func TestServices(t *testing.T) {
 		}
 		env.awaitClusterDNS(t, west, away[0], name+"."+remote+".svc.cluster.local.", to.Addr())
 	}
+
 	for range 8 { // enough calls to hit both endpoints
 		env.expectSource(t, away[0], call{Proto: "tcp", To: address("home"), Size: 10}, away[0].addr)
 	}
+
 	relabel := []byte(`{"metadata":{"labels":{"app":"nobody"}}}`)
 	for _, h := range home {
 		if _, err := env.clusters[east].Kube.CoreV1().Pods(ns).Patch(t.Context(), h.pod, types.MergePatchType, relabel,
@@ -74,6 +80,7 @@ func TestServices(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "the Service has no endpoints left", func(context.Context) error {
 		if got := away[0].call(call{Proto: "tcp", To: address("home"), Size: 10}); got.Error == "" {
 			return fmt.Errorf("%s still answers", address("home"))
@@ -92,16 +99,19 @@ func TestOpenByPolicy(t *testing.T) {
 		metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	policies, err := peeringclient.NewPolicies(env.clusters[east].Config())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	policy := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "all", Namespace: ns}, Spec: v1alpha1.OffloadPolicySpec{
 		When: v1alpha1.OffloadAllowed, Peers: []v1alpha1.PeerChoice{{Name: west}},
 	}}
 	if _, err := policies(ns).Create(t.Context(), policy, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	home := env.createPods(t, ns, "home", "", 1)
 	away := env.createPods(t, ns, "away", west, 1)
 	reaches := func(from *caller, peer string, to *caller, want bool) func(context.Context) error {
@@ -113,6 +123,7 @@ func TestOpenByPolicy(t *testing.T) {
 			return nil
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "a pod in the peer reaches one at home, behind a Service", reaches(away[0], west, home[0], true))
 	t.Run("Neighbours", func(t *testing.T) {
 		other := env.createNamespace(t, "home")
@@ -127,10 +138,12 @@ func TestOpenByPolicy(t *testing.T) {
 		if err := policies(ns).Delete(t.Context(), policy.Name, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		framework.Consistently(t, 3*time.Second, "the running pod keeps its access", reaches(away[0], west, home[0], true))
 		if err := env.clusters[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away[0].pod, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		framework.Eventually(t, waitTimeout, "the peer loses access once the policy and the pod are gone",
 			reaches(inWest, west, home[0], false))
 	})
@@ -147,6 +160,7 @@ func TestLostPeerEndpoints(t *testing.T) {
 func (env *testEnv) loseEndpoints(t testing.TB) (lost, back time.Duration) {
 	t.Helper()
 	defer env.clearFaults(t)
+
 	ns := env.createNamespace(t, "home", "away")
 	home := env.createPods(t, ns, "home", "", 2)
 	away := env.createPods(t, ns, "away", west, 1)
@@ -160,6 +174,7 @@ func (env *testEnv) loseEndpoints(t testing.TB) (lost, back time.Duration) {
 			if err != nil {
 				return err
 			}
+
 			count := 0
 			for _, s := range list.Items {
 				for _, e := range s.Endpoints {
@@ -168,17 +183,20 @@ func (env *testEnv) loseEndpoints(t testing.TB) (lost, back time.Duration) {
 					}
 				}
 			}
+
 			if count != len(home) {
 				return fmt.Errorf("%d endpoints are ready=%v", count, want)
 			}
 			return nil
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "the endpoints are ready", ready(true))
 	framework.Eventually(t, waitTimeout, "the tunnel is up", env.clusters[west].tunnelUpIs(true, east))
 	if err := env.setFaultRules(t.Context(), env.dropRules(east, west, "")...); err != nil {
 		t.Fatal(err)
 	}
+
 	lost = framework.Eventually(t, waitTimeout, "the endpoints are not ready", ready(false))
 	env.clearFaults(t)
 	return lost, framework.Eventually(t, waitTimeout, "the endpoints are ready again", ready(true))
@@ -193,6 +211,7 @@ func TestHomeDNS(t *testing.T) {
 	if remote := env.remoteNamespace(t, far, ns); remote != ns {
 		t.Fatalf("namespace %s is called %s at %s", ns, remote, far)
 	}
+
 	svc, err := env.clusters[far].Kube.CoreV1().Services(ns).Get(t.Context(), "front", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -207,6 +226,7 @@ func (env *testEnv) awaitClusterDNS(t *testing.T, provider string, from *caller,
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	to := netip.AddrPortFrom(netip.MustParseAddr(dns.Spec.ClusterIP), 53)
 	framework.Eventually(t, waitTimeout, "the DNS of "+provider+" resolves "+name, func(context.Context) error {
 		if got := from.call(call{Proto: "dns", To: to, Name: name}); got.Source != want.String() {

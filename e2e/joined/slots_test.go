@@ -40,6 +40,7 @@ func (env *testEnv) limitedGateways(t testing.TB) (home, away []*caller) {
 			env.awaitBidirectional(t, h, a)
 		}
 	}
+
 	for _, c := range []string{east, west} {
 		t.Cleanup(env.limitNodes(t, c))
 	}
@@ -73,6 +74,7 @@ func (env *testEnv) transferred(t testing.TB) map[string]report.Peer {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var sum report.Peer
 		for _, p := range r.Tunnel.Peers {
 			if p.Peer == west {
@@ -82,6 +84,7 @@ func (env *testEnv) transferred(t testing.TB) map[string]report.Peer {
 		}
 		out[node] = sum
 	}
+
 	return out
 }
 
@@ -98,6 +101,7 @@ func (env *testEnv) limitNodes(t testing.TB, cluster string) (restore func()) {
 		script += fmt.Sprintf("tc filter add dev %s parent 1: protocol ip u32 match ip dst %s/32 match ip protocol 17 0xff flowid 1:%d\n",
 			plan.Bridge, n.Addr, i+1)
 	}
+
 	env.runOnRouter(t, script)
 	return func() { env.runOnRouter(t, "tc qdisc del dev "+plan.Bridge+" root") }
 }
@@ -116,6 +120,7 @@ func (env *testEnv) floodAll(t testing.TB, home, away []*caller, duration time.D
 				t.Fatal(err)
 			}
 		}
+
 		for _, c := range pods[0] {
 			a, err := c.result()
 			if err != nil || a.Error != "" {
@@ -124,6 +129,7 @@ func (env *testEnv) floodAll(t testing.TB, home, away []*caller, duration time.D
 			rate[direction] += float64(a.Bytes) / duration.Seconds()
 		}
 	}
+
 	return rate
 }
 
@@ -137,10 +143,12 @@ func (env *testEnv) setGatewaySlots(t testing.TB, count int) (restore func()) {
 		if err := s.Kill(t.Context(), lab.Spillwayd); err != nil {
 			t.Fatal(err)
 		}
+
 		kubeconfig, err := s.InstallSpillway(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p, err := env.lab.Start(t.Context(), lab.Process{
 			Name: fmt.Sprintf("%s-spillwayd-%d", name, count), Path: env.bin + "/spillwayd",
 			Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", name, "--gateways", fmt.Sprint(count)},
@@ -150,6 +158,7 @@ func (env *testEnv) setGatewaySlots(t testing.TB, count int) (restore func()) {
 		}
 		controllers = append(controllers, p)
 	}
+
 	return func() {
 		for i, name := range []string{east, west} {
 			if err := controllers[i].Stop(context.Background()); err != nil {
@@ -179,16 +188,19 @@ func (env *testEnv) awaitSlots(t testing.TB, count int) {
 					strings.Contains(strings.Join(r.Holders, ",")+",", ",,") {
 					return fmt.Errorf("%s reports holders %v", node, r.Holders)
 				}
+
 				for _, p := range r.Paths {
 					if p.Up && (p.Peer == east || p.Peer == west) {
 						up++
 					}
 				}
 			}
+
 			if up != count {
 				return fmt.Errorf("%d paths of %s are up", up, name)
 			}
 		}
+
 		return nil
 	})
 }

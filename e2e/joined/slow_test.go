@@ -29,14 +29,18 @@ func TestSlowAgents(t *testing.T) {
 	for _, node := range env.clusters[east].Nodes {
 		pids[node] = env.agents[node].pid()
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(framework.ShortOrLong(20, 180))*time.Second)
 	defer cancel()
+
 	for _, pid := range pids {
 		go throttle(ctx, pid)
 	}
+
 	var holders []string
 	ticker := time.NewTicker(throttlePeriod)
 	defer ticker.Stop()
+
 	for ctx.Err() == nil {
 		for _, node := range env.clusters[east].Nodes {
 			r, err := env.agentReport(t.Context(), node)
@@ -46,14 +50,17 @@ func TestSlowAgents(t *testing.T) {
 		}
 		<-ticker.C
 	}
+
 	if !slices.Equal(holders, []string{holder}) {
 		t.Errorf("slot 0 was held by %v, want %s alone", holders, holder)
 	}
+
 	for node, pid := range pids {
 		if now := env.agents[node].pid(); now != pid {
 			t.Errorf("the agent of %s has PID %d, want %d", node, now, pid)
 		}
 	}
+
 	framework.Eventually(t, waitTimeout, "the tunnel is up", env.clusters[east].tunnelUpIs(true, west))
 	resumeAgentParents()
 }
@@ -64,20 +71,24 @@ func TestSlowHandover(t *testing.T) {
 	env := sharedEnv(t)
 	home, away := env.connectedPods(t)
 	defer resumeAgentParents()
+
 	for range framework.ShortOrLong(2, 6) {
 		holder := env.slotHolder(t, east)
 		for _, h := range home {
 			h.startStream(t, away)
 		}
+
 		ctx, stopThrottling := context.WithCancel(t.Context())
 		var throttled sync.WaitGroup
 		for _, node := range slices.Concat(env.clusters[east].Nodes, env.clusters[west].Nodes) {
 			pid := env.agents[node].pid()
 			throttled.Go(func() { throttle(ctx, pid) })
 		}
+
 		if err := syscall.Kill(env.agents[holder].pid(), syscall.SIGTERM); err != nil {
 			t.Error(err)
 		}
+
 		env.awaitFailover(t, holder)
 		framework.Eventually(t, waitTimeout, "the agent has exited", func(context.Context) error {
 			if env.agents[holder].pid() != 0 {
@@ -85,10 +96,12 @@ func TestSlowHandover(t *testing.T) {
 			}
 			return nil
 		})
+
 		for _, h := range home {
 			result := h.endStream(t)
 			t.Logf("%s: no packet passed for %s, and TCP stalled for %s", h.node, result.Outage, result.Stall)
 		}
+
 		stopThrottling()
 		throttled.Wait()
 		resumeAgentParents()

@@ -66,6 +66,7 @@ func (s *stream) start(to netip.AddrPort) callResult {
 	if err := errors.Join(s.skipLine(), s.roundTrip()); err != nil {
 		return callResult{Error: errors.Join(err, s.tcp.Close(), s.udp.Close()).Error()}
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.workers.Go(func() { s.runTCP(ctx) })
@@ -115,8 +116,10 @@ func (s *stream) runTCP(ctx context.Context) {
 	defer close(s.trips)
 	defer s.tcp.Close()
 	defer s.udp.Close()
+
 	tick := time.NewTicker(streamInterval)
 	defer tick.Stop()
+
 	for last := false; !last && s.err == nil; {
 		<-tick.C
 		last = ctx.Err() != nil

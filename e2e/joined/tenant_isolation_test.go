@@ -21,6 +21,7 @@ func TestNonTenantPods(t *testing.T) {
 	home := env.createPods(t, ns, "open", "", 1)
 	away := env.createPods(t, ns, "away", west, 1)
 	env.awaitBidirectional(t, home[0], away[0])
+
 	for _, node := range env.clusters[west].Nodes {
 		providerPod := env.createProviderPod(t, node)
 		to := netip.AddrPortFrom(env.aliasOf(t, west, east, home[0].addr), podPort)
@@ -30,6 +31,7 @@ func TestNonTenantPods(t *testing.T) {
 			}
 			return nil
 		})
+
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
 			if a := providerPod.call(call{Proto: proto, To: to, Size: 10, Brief: true}); a.Error == "" {
 				t.Errorf("%s on %s reaches %s by %s", providerPod.pod, node, to, proto)

@@ -30,6 +30,7 @@ func TestHomeAPI(t *testing.T) {
 	ns := env.createNamespace(t)
 	away := env.createPods(t, ns, "away", west, 1)[0]
 	remote := env.remoteNamespace(t, west, ns)
+
 	twin, err := env.clusters[west].Kube.CoreV1().Pods(remote).Get(t.Context(), away.pod, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -37,6 +38,7 @@ func TestHomeAPI(t *testing.T) {
 	if len(twin.Spec.HostAliases) != 1 || !strings.Contains(fmt.Sprint(twin.Spec.Containers[0].Env), "KUBERNETES_SERVICE_HOST") {
 		t.Fatalf("the twin does not know where home's API server is: %v, %v", twin.Spec.HostAliases, twin.Spec.Containers[0].Env)
 	}
+
 	server := netip.AddrPortFrom(netip.MustParseAddr(twin.Spec.HostAliases[0].IP), 443)
 	var secret *corev1.Secret
 	for _, v := range twin.Spec.Volumes {
@@ -48,9 +50,11 @@ func TestHomeAPI(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if secret == nil {
 		t.Fatalf("no volume holds a token: %+v", twin.Spec.Volumes)
 	}
+
 	request := call{Proto: "api", To: server, Name: "/api/v1/namespaces/" + ns + "/pods",
 		Token: string(secret.Data["token-0"]), CA: string(secret.Data["ca.crt"])}
 	user := "system:serviceaccount:" + ns + ":default"
@@ -60,6 +64,7 @@ func TestHomeAPI(t *testing.T) {
 		}
 		return nil
 	})
+
 	before, err := env.clusters[west].Requests(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -67,10 +72,12 @@ func TestHomeAPI(t *testing.T) {
 	if err := env.clusters[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away.pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the token is deleted with its pod", func(ctx context.Context) error {
 		if _, err := env.clusters[west].Kube.CoreV1().Secrets(remote).Get(ctx, secret.Name, metav1.GetOptions{}); err == nil {
 			return fmt.Errorf("%s still exists", secret.Name)
 		}
+
 		after, err := env.clusters[west].Requests(ctx)
 		if err == nil && !slices.ContainsFunc(lab.DiffRequests(before, after), func(r lab.RequestCount) bool {
 			return r.Verb == "deletecollection" && r.Resource == "secrets" && r.Code == http.StatusOK
@@ -92,16 +99,19 @@ func (c call) api() callResult {
 			return (&net.Dialer{}).DialContext(ctx, network, c.To.String())
 		},
 	}}
+
 	req, err := http.NewRequest(http.MethodGet, "https://kubernetes.default.svc"+c.Name, nil)
 	if err != nil {
 		return callResult{Error: err.Error()}
 	}
+
 	req.Header.Set("Authorization", "Bearer "+c.Token)
 	resp, err := client.Do(req)
 	if err != nil {
 		return callResult{Error: err.Error()}
 	}
 	defer resp.Body.Close()
+
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return callResult{Error: err.Error()}

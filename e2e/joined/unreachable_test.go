@@ -32,17 +32,21 @@ func TestPodsUnreachable(t *testing.T) {
 		}
 		return err
 	})
+
 	removeFirewall := func() { _, _ = env.nodeShell(context.Background(), node, "nft delete table inet firewall") }
 	defer removeFirewall()
+
 	if out, err := env.nodeShell(t.Context(), node,
 		"nft 'add table inet firewall; add chain inet firewall pods { type filter hook forward priority -50; }; "+
 			"add rule inet firewall pods tcp dport 51899 drop'"); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	holder := env.agents[env.slotHolder(t, east)]
 	if err := errors.Join(holder.kill(t.Context()), holder.start(t.Context())); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "east reports unreachable pods", func(ctx context.Context) error {
 		up, message, err := env.clusters[east].tunnelStatus(ctx, west)
 		if err == nil && (up || !strings.Contains(message, "PodsUnreached")) {
@@ -50,6 +54,7 @@ func TestPodsUnreachable(t *testing.T) {
 		}
 		return err
 	})
+
 	removeFirewall()
 	framework.Eventually(t, waitTimeout, "the tunnel is up again", env.clusters[east].tunnelUpIs(true, west))
 }
@@ -61,10 +66,12 @@ func (env *testEnv) sampledNodes(ctx context.Context, cluster, peer string) (nod
 	if err != nil {
 		return nil, err
 	}
+
 	pods, err := env.clusters[cluster].Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Running"})
 	if err != nil {
 		return nil, err
 	}
+
 	for _, s := range p.Status.Tunnel.Local.SamplePods {
 		i := slices.IndexFunc(pods.Items,
 			func(pod corev1.Pod) bool { return pod.Status.PodIP == s.Address && pod.DeletionTimestamp == nil })
@@ -73,5 +80,6 @@ func (env *testEnv) sampledNodes(ctx context.Context, cluster, peer string) (nod
 		}
 		nodes = append(nodes, pods.Items[i].Spec.NodeName)
 	}
+
 	return nodes, nil
 }

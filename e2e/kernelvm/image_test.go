@@ -33,23 +33,28 @@ func fetchKernel(t *testing.T) kernel {
 	if err != nil {
 		t.Fatalf("no cache directory: %v", err)
 	}
+
 	dir := filepath.Join(cache, "spillway-lab", "kernelvm")
 	if k, ok := findKernel(dir); ok {
 		return k
 	}
+
 	for _, program := range []string{"apt-get", "apt-cache", "dpkg-deb"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("no kernel in %s, and no %s to fetch one", dir, program)
 		}
 	}
+
 	depends, err := exec.CommandContext(t.Context(), "apt-cache", "show", "--no-all-versions", "linux-image-cloud-amd64").Output()
 	if err != nil {
 		t.Skipf("apt knows no linux-image-cloud-amd64: %v", err)
 	}
+
 	name := regexp.MustCompile(`linux-image-\d[^ ,]*`).FindString(string(depends))
 	if name == "" {
 		t.Fatalf("linux-image-cloud-amd64 depends on no kernel:\n%s", depends)
 	}
+
 	download := t.TempDir()
 	if err := os.Chmod(download, 0o777); err != nil { // apt downloads as an unprivileged user
 		t.Fatal(err)
@@ -57,6 +62,7 @@ func fetchKernel(t *testing.T) kernel {
 	if out, err := runIn(t, download, "apt-get", "download", "-q", name); err != nil {
 		t.Skipf("download %s: %v\n%s", name, err, out)
 	}
+
 	debs, _ := filepath.Glob(filepath.Join(download, "*.deb"))
 	unpacked := dir + ".new"
 	if err := firstError(os.RemoveAll(unpacked), os.MkdirAll(unpacked, 0o755)); err != nil {
@@ -68,6 +74,7 @@ func fetchKernel(t *testing.T) kernel {
 	if err := firstError(os.RemoveAll(dir), os.Rename(unpacked, dir)); err != nil {
 		t.Fatal(err)
 	}
+
 	k, ok := findKernel(dir)
 	if !ok {
 		t.Fatalf("%s holds no kernel with modules", name)
@@ -122,6 +129,7 @@ func (k kernel) moduleFiles(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out []string
 	var add func(name string)
 	add = func(name string) {
@@ -134,6 +142,7 @@ func (k kernel) moduleFiles(t *testing.T) []string {
 		}
 		out = append(out, path)
 	}
+
 	for _, name := range modules {
 		add(name)
 	}
@@ -157,6 +166,7 @@ func dependencies(t *testing.T, path string) []string {
 			out = append(out, strings.FieldsFunc(string(value), func(r rune) bool { return r == ',' || r == ' ' })...)
 		}
 	}
+
 	return out
 }
 
@@ -170,6 +180,7 @@ func moduleData(t *testing.T, path string) []byte {
 		}
 		return data
 	}
+
 	data, err := exec.CommandContext(t.Context(), "xz", "-dc", path).Output()
 	if errors.Is(err, exec.ErrNotFound) {
 		t.Skip("no xz (Debian: xz-utils) to unpack kernel modules")
@@ -196,6 +207,7 @@ func archive(files []file) []byte {
 			out.WriteByte(0)
 		}
 	}
+
 	for i, f := range append(slices.Clip(files), file{name: "TRAILER!!!"}) {
 		fmt.Fprintf(&out, "070701%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x%08x",
 			i+1, f.mode, 0, 0, 1, 0, len(f.data), 0, 0, 0, 0, len(f.name)+1, 0)
@@ -204,6 +216,7 @@ func archive(files []file) []byte {
 		out.Write(f.data)
 		pad()
 	}
+
 	return out.Bytes()
 }
 

@@ -25,6 +25,7 @@ func TestKernelWireGuard(t *testing.T) {
 	if err != nil {
 		t.Skip("no qemu-system-x86_64 (Debian: qemu-system-x86): the kernel's WireGuard is not tried")
 	}
+
 	k := fetchKernel(t)
 	dir := t.TempDir()
 	guest := filepath.Join(dir, "guest")
@@ -33,14 +34,17 @@ func TestKernelWireGuard(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the guest: %v\n%s", err, out)
 	}
+
 	program, err := os.ReadFile(guest)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	initrd := filepath.Join(dir, "initrd")
 	if err := os.WriteFile(initrd, buildInitramfs(t, program, k), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	console := boot(t, qemu, k.image, initrd)
 	results := 0
 	for line := range strings.Lines(console) {
@@ -57,6 +61,7 @@ func TestKernelWireGuard(t *testing.T) {
 		}
 		results++
 	}
+
 	if results < 2 || !strings.Contains(console, "vm-end") {
 		t.Error("the guest did not finish")
 	}
@@ -70,6 +75,7 @@ func boot(t *testing.T, qemu, kernel, initrd string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), vmTimeout)
 	defer cancel()
+
 	vm := exec.CommandContext(ctx, qemu, "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "512", "-nographic",
 		"-no-reboot", "-nic", "none",
 		"-kernel", kernel, "-initrd", initrd, "-append", kernelCmdline)
@@ -77,20 +83,24 @@ func boot(t *testing.T, qemu, kernel, initrd string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	vm.Stderr = os.Stderr
 	start := time.Now()
 	if err := vm.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	var text strings.Builder
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
 		text.WriteString(lines.Text() + "\n")
 	}
+
 	if err := vm.Wait(); err != nil {
 		t.Errorf("the VM exited after %v: %v", time.Since(start), err)
 	}
+
 	t.Logf("the machine ran for %v", time.Since(start).Round(time.Second))
 	return text.String()
 }

@@ -32,8 +32,10 @@ func (f *fixture) testAttach(t *testing.T) {
 func (f *fixture) attachStdin(t *testing.T, protocol, container, input, want string) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
+
 	in, stdin := io.Pipe()
 	defer stdin.Close()
+
 	var out syncBuffer
 	done := make(chan error, 1)
 	go func() {
@@ -45,6 +47,7 @@ func (f *fixture) attachStdin(t *testing.T, protocol, container, input, want str
 	if err := out.waitFor(ctx, want); err != nil {
 		t.Error(err)
 	}
+
 	cancel() // the container keeps running
 	if err := waitForResult(done, waitTimeout); err == nil {
 		t.Error("attach to a running container returned no error after cancellation")
@@ -55,12 +58,15 @@ func (f *fixture) attachStdin(t *testing.T, protocol, container, input, want str
 func (f *fixture) attachTTY(t *testing.T, protocol string) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
+
 	in, stdin := io.Pipe()
 	defer stdin.Close()
+
 	var out syncBuffer
 	width := uint16(70 + len(protocol))
 	resize := make(sizeQueue, 1)
 	defer close(resize)
+
 	resize <- remotecommand.TerminalSize{Width: width, Height: 20}
 	done := make(chan error, 1)
 	go func() {
@@ -73,9 +79,11 @@ func (f *fixture) attachTTY(t *testing.T, protocol string) {
 	if _, err := io.WriteString(stdin, protocol+"\n"); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := out.waitFor(ctx, "you said "+protocol); err != nil {
 		t.Error(err)
 	}
+
 	cancel()
 	_ = waitForResult(done, waitTimeout) // canceled above
 }
@@ -88,15 +96,18 @@ func (f *fixture) testDebug(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.Spec.EphemeralContainers = append(p.Spec.EphemeralContainers, corev1.EphemeralContainer{
 		EphemeralContainerCommon: corev1.EphemeralContainerCommon{
 			Name: "debugger", Image: container("").Image, ImagePullPolicy: corev1.PullNever, Args: []string{"copy"}, Stdin: true,
 		},
 		TargetContainerName: "echo",
 	})
+
 	if _, err := pods.UpdateEphemeralContainers(t.Context(), p.Name, p, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the debugging container runs", func(ctx context.Context) error {
 		p, err := pods.Get(ctx, "network", metav1.GetOptions{})
 		if err != nil {
@@ -107,10 +118,13 @@ func (f *fixture) testDebug(t *testing.T) {
 		}
 		return nil
 	})
+
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
+
 	in, stdin := io.Pipe()
 	defer stdin.Close()
+
 	var out syncBuffer
 	done := make(chan error, 1)
 	go func() {
@@ -122,6 +136,7 @@ func (f *fixture) testDebug(t *testing.T) {
 	if err := out.waitFor(ctx, "anybody there"); err != nil {
 		t.Error(err)
 	}
+
 	cancel()
 	_ = waitForResult(done, waitTimeout) // canceled above
 }
@@ -133,6 +148,7 @@ func (f *fixture) testCopy(t *testing.T) {
 	small := filepath.Join(dir, "small")
 	back := filepath.Join(dir, "back")
 	big := filepath.Join(dir, "big")
+
 	want := []byte{0, 1, 2, 0xff, '\n', '\r', 4}
 	if err := os.WriteFile(small, want, 0o644); err != nil {
 		t.Fatal(err)
@@ -140,11 +156,13 @@ func (f *fixture) testCopy(t *testing.T) {
 	if err := writeSparseFile(big, size); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, args := range [][]string{{small, "tool:/tmp/small"}, {"tool:/tmp/small", back}} {
 		if out, err := f.kubectl(t, f.home, append([]string{"cp", "-c", "main"}, args...)...).CombinedOutput(); err != nil {
 			t.Fatalf("cp %v: %v\n%s", args, err, out)
 		}
 	}
+
 	got, err := os.ReadFile(back)
 	if err != nil {
 		t.Fatal(err)
@@ -152,20 +170,24 @@ func (f *fixture) testCopy(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("round trip: -want +got:\n%s", diff)
 	}
+
 	cp := f.kubectl(t, f.home, "cp", "-c", "main", big, "tool:/tmp/big")
 	cp.Env = append(cp.Env, "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false") // SPDY takes half as long
 	if out, err := cp.CombinedOutput(); err != nil {
 		t.Fatalf("cp of %d MiB: %v\n%s", size>>20, err, out)
 	}
+
 	file, err := os.Open(big)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
+
 	sum, err := checksum(file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	remoteSum, err := f.provider.output(t.Context(), "sum", "/tmp/big")
 	if err != nil || remoteSum != sum {
 		t.Errorf("checksum of the copy is %q, want %q: %v", remoteSum, sum, err)
@@ -182,6 +204,7 @@ func writeSparseFile(path string, size int64) error {
 		return err
 	}
 	defer file.Close()
+
 	const part = 1 << 20
 	for _, offset := range []int64{0, size - part} {
 		if _, err := file.Seek(offset, io.SeekStart); err != nil {
@@ -191,5 +214,6 @@ func writeSparseFile(path string, size int64) error {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -37,6 +37,7 @@ func (f *fixture) user(t *testing.T, name string) endpoint {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config := rest.AnonymousClientConfig(f.home.config)
 	config.CertData = cert
 	config.KeyData = key
@@ -64,10 +65,12 @@ func (f *fixture) testUserAtHome(t *testing.T) {
 	if _, err := f.Home.RbacV1().RoleBindings(namespace).Create(t.Context(), binding, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "the reader may read", func(ctx context.Context) error {
 		_, err := reader.log(ctx, "talker", &corev1.PodLogOptions{Container: "lines"})
 		return err
 	})
+
 	for _, protocol := range protocols() {
 		out := remotecommand.StreamOptions{Stdout: io.Discard, Stderr: io.Discard}
 		expectForbidden(t, protocol+" exec", reader.run(t.Context(), protocol, "tool", "main", out, "true"))
@@ -94,16 +97,19 @@ func (f *fixture) testKubeletAuth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	host := "https://" + net.JoinHostPort(addressOf(node), strconv.Itoa(int(node.Status.DaemonEndpoints.KubeletEndpoint.Port)))
 	anonymous := rest.AnonymousClientConfig(f.home.config)
 	badToken := rest.CopyConfig(anonymous)
 	foreign := rest.CopyConfig(anonymous)
 	badToken.BearerToken = "wrong"
+
 	// signed by the other cluster's CA
 	cert, key, err := f.Lab.Cluster(framework.West).Issue("admin", []string{"system:masters"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	foreign.CertData = cert
 	foreign.KeyData = key
 	for _, row := range []struct {
@@ -123,11 +129,13 @@ func (f *fixture) testKubeletAuth(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			client.Timeout = waitTimeout
 			for _, path := range []string{"/pods", "/runningpods/", "/stats/summary", "/metrics/resource", "/metrics/cadvisor",
 				"/containerLogs/" + namespace + "/talker/lines?tailLines=1"} {
 				expectStatus(t, client, host+path, row.want)
 			}
+
 			if row.want[0] != http.StatusOK {
 				for _, path := range []string{"/exec/" + namespace + "/tool/main?command=/app&command=true&output=1",
 					"/run/" + namespace + "/tool/main?cmd=/app"} {
@@ -156,6 +164,7 @@ func expectStatus(t *testing.T, client *http.Client, url string, want []int) {
 		_ = response.Body.Close()
 		got = response.StatusCode
 	}
+
 	for _, ok := range want {
 		if got == ok {
 			return
@@ -171,14 +180,17 @@ func (f *fixture) testTenantRBAC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, a := range accounts.Items {
 		if strings.HasPrefix(a.Namespace, "spillway-tenant-") && a.Name == "consumer" {
 			user = "system:serviceaccount:" + a.Namespace + ":" + a.Name
 		}
 	}
+
 	if user == "" {
 		t.Fatal("the peer has no ServiceAccount for the consumer")
 	}
+
 	type attributes = authorizationv1.ResourceAttributes
 	for _, row := range []struct {
 		allowed   bool
@@ -214,6 +226,7 @@ func (f *fixture) testTenantRBAC(t *testing.T) {
 			t.Errorf("%s: allowed is %v, want %v", fmt.Sprintf("%+v", row.operation), got.Status.Allowed, row.allowed)
 		}
 	}
+
 	config := rest.CopyConfig(f.provider.config)
 	config.Impersonate = rest.ImpersonationConfig{UserName: user}
 	tenant := endpoint{name: "tenant", config: config, kube: f.Provider, namespace: metav1.NamespaceSystem}
@@ -221,6 +234,7 @@ func (f *fixture) testTenantRBAC(t *testing.T) {
 	if err != nil || len(pods.Items) == 0 {
 		t.Fatalf("no DNS pods: %v", err)
 	}
+
 	expectForbidden(t, "exec into DNS", tenant.run(t.Context(), webSocketProtocol, pods.Items[0].Name, "coredns",
 		remotecommand.StreamOptions{Stdout: io.Discard}, "true"))
 }

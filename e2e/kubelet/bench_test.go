@@ -13,6 +13,7 @@ import (
 func BenchmarkStreams(b *testing.B) {
 	framework.SkipUnlessRealNodes(b)
 	f := newFixture(b)
+
 	// The median time from a container writing a line to `logs -f` receiving it, through home and directly from the
 	// provider.
 	b.Run("FollowLogs", func(b *testing.B) {
@@ -23,6 +24,7 @@ func BenchmarkStreams(b *testing.B) {
 			b.ReportMetric(latencies[len(latencies)/2].Seconds()*1000, e.name+"-median-ms")
 		}
 	})
+
 	// The anonymous memory of home's spillwayd without streams, and with 200 `logs -f` and 50 execs open.
 	b.Run("ManyStreams", func(b *testing.B) {
 		idle, busy := f.manyStreams(b, numFollows, numExecs)

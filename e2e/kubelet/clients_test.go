@@ -43,10 +43,12 @@ func (f *fixture) testClientExit(t *testing.T) {
 				markers[i] = append(markers[i], strings.ReplaceAll(marker, " ", "-"))
 			}
 		}
+
 		for n := range ttySessions {
 			f.abandonTTY(t, e, fmt.Sprintf("at-a-terminal-%s-%d", e.name, n))
 		}
 	}
+
 	// A process that reads stdin gets EOF. One that has a TTY or does not read never learns that the client is gone.
 	framework.Eventually(t, waitTimeout, "the processes that read stdin have exited", func(ctx context.Context) error {
 		running, err := f.provider.output(ctx, "ps")
@@ -58,17 +60,20 @@ func (f *fixture) testClientExit(t *testing.T) {
 		}
 		return nil
 	})
+
 	var survived [2][]bool
 	running, err := f.provider.output(t.Context(), "ps")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range markers {
 		for _, marker := range markers[i] {
 			survived[i] = append(survived[i], strings.Contains(running, marker))
 		}
 		survived[i] = append(survived[i], strings.Count(running, "at-a-terminal-"+f.endpoints()[i].name) >= ttySessions-1)
 	}
+
 	if diff := cmp.Diff(survived[1], survived[0]); diff != "" {
 		t.Errorf("still running (%v, most TTY sessions): -provider +home:\n%s\n%s", markers[0], diff, running)
 	}
@@ -80,6 +85,7 @@ func (f *fixture) signalClient(t *testing.T, e endpoint, args []string, signal s
 	cmd := f.kubectl(t, e, args...)
 	in, stdin := io.Pipe() // stdin stays open and empty
 	defer stdin.Close()
+
 	cmd.WaitDelay = time.Second
 	cmd.Stdin = in
 	output := &syncBuffer{}
@@ -88,6 +94,7 @@ func (f *fixture) signalClient(t *testing.T, e endpoint, args []string, signal s
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- cmd.Wait() }()
 	f.waitForProcess(t, args[len(args)-1], func() error {
@@ -99,9 +106,11 @@ func (f *fixture) signalClient(t *testing.T, e endpoint, args []string, signal s
 			return nil
 		}
 	})
+
 	if err := cmd.Process.Signal(signal); err != nil {
 		t.Error(err)
 	}
+
 	_ = stdin.Close()
 	if err := <-done; err == nil {
 		t.Errorf("kubectl %v succeeded despite the signal", args)
@@ -114,10 +123,13 @@ func (f *fixture) abandonTTY(t *testing.T, e endpoint, marker string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
+
 	in, stdin := io.Pipe()
 	defer stdin.Close()
+
 	echo, stdout := io.Pipe()
 	defer echo.Close()
+
 	done := make(chan error, 1)
 	go func() {
 		err := e.run(ctx, webSocketProtocol, "tool", "main",
@@ -127,15 +139,18 @@ func (f *fixture) abandonTTY(t *testing.T, e endpoint, marker string) {
 		_ = stdout.Close()
 		done <- err
 	}()
+
 	f.waitForProcess(t, marker, func() error { return nil })
 	if _, err := io.WriteString(stdin, "here\n"); err != nil {
 		t.Errorf("write to stdin: %v", err)
 	}
+
 	// Read both the TTY's echo and the process's output. While output is in flight, an API server may drop the client's
 	// close message.
 	if _, err := io.ReadFull(echo, make([]byte, 2*len("here\r\n"))); err != nil {
 		t.Errorf("read the echo: %v", err)
 	}
+
 	go func() { _, _ = io.Copy(io.Discard, echo) }()
 	cancel()
 	_ = waitForResult(done, waitTimeout) // canceled above

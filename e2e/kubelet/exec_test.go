@@ -43,16 +43,19 @@ func (f *fixture) testExitCodes(t *testing.T, protocol string) {
 			if out.String() != "yes\n" || stderr.String() != "no\n" {
 				t.Errorf("%s: out %q, err %q", e.name, out.String(), stderr.String())
 			}
+
 			var exit utilexec.CodeExitError
 			if (err == nil) != (code == "0") || (err != nil && !errors.As(err, &exit)) {
 				t.Errorf("%s: exit %s gives %v", e.name, code, err)
 			}
 			errs = append(errs, errorText(err))
 		}
+
 		if errs[0] != errs[1] {
 			t.Errorf("home returned %q, the provider %q", errs[0], errs[1])
 		}
 	}
+
 	var errs []string
 	for _, e := range f.endpoints() {
 		x, err := e.executor(protocol, missingProgramURL(e))
@@ -65,6 +68,7 @@ func (f *fixture) testExitCodes(t *testing.T, protocol string) {
 		}
 		errs = append(errs, maskIDs(errorText(err)))
 	}
+
 	if errs[0] != errs[1] {
 		t.Errorf("for a missing program, home returned\n%s\nthe provider\n%s", errs[0], errs[1])
 	}
@@ -91,11 +95,14 @@ func errorText(err error) string {
 func (f *fixture) testTTY(t *testing.T, protocol string) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
+
 	in, stdin := io.Pipe()
 	defer stdin.Close()
+
 	var out syncBuffer
 	resize := make(sizeQueue, 1)
 	defer close(resize)
+
 	resize <- remotecommand.TerminalSize{Width: 80, Height: 24}
 	done := make(chan error, 1)
 	go func() {
@@ -105,10 +112,12 @@ func (f *fixture) testTTY(t *testing.T, protocol string) {
 	if err := out.waitFor(ctx, "size 80x24"); err != nil {
 		t.Fatal(err)
 	}
+
 	resize <- remotecommand.TerminalSize{Width: 132, Height: 50}
 	if err := out.waitFor(ctx, "size 132x50"); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, step := range []struct{ stdin, want string }{{"hello\n", "you said hello"}, {"end\n", "end"}} {
 		if _, err := io.WriteString(stdin, step.stdin); err != nil {
 			t.Fatal(err)
@@ -117,6 +126,7 @@ func (f *fixture) testTTY(t *testing.T, protocol string) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := waitForResult(done, waitTimeout); err != nil {
 		t.Error(err)
 	}
@@ -126,10 +136,12 @@ func (f *fixture) testTTY(t *testing.T, protocol string) {
 func (f *fixture) testHalfClose(t *testing.T, protocol string) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
+
 	want, err := checksum(strings.NewReader("abc"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out bytes.Buffer
 	if err := f.home.run(ctx, protocol, "tool", "main",
 		remotecommand.StreamOptions{Stdin: strings.NewReader("abc"), Stdout: &out}, "sum"); err != nil {
@@ -145,6 +157,7 @@ func (f *fixture) testLargeInput(t *testing.T, protocol string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out bytes.Buffer
 	in := io.LimitReader(randomBytes(), largeStreamBytes)
 	if err := f.home.run(t.Context(), protocol, "tool", "main", remotecommand.StreamOptions{Stdin: in, Stdout: &out}, "sum"); err != nil {
@@ -171,6 +184,7 @@ func (f *fixture) testLargeOutput(t *testing.T, protocol string) {
 		line, err := bufio.NewReader(errs).ReadString('\n')
 		sent <- line + errorText(err)
 	}()
+
 	done := make(chan error, 1)
 	go func() {
 		done <- f.home.run(t.Context(), protocol, "tool", "main",
@@ -178,11 +192,13 @@ func (f *fixture) testLargeOutput(t *testing.T, protocol string) {
 			"bytes", strconv.Itoa(largeStreamBytes), "heard")
 		_ = errors.Join(out.Close(), stderrWriter.Close()) // closing a pipe cannot fail
 	}()
+
 	sum := <-got
 	want := <-sent
 	if sum != want {
 		t.Errorf("got %q, want %q", sum, want)
 	}
+
 	_ = stdinWriter.Close() // lets the process exit
 	if err := waitForResult(done, waitTimeout); err != nil {
 		t.Error(err)

@@ -51,6 +51,7 @@ func TestKubelet(t *testing.T) {
 	scaled := make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	go func() { scaled <- f.autoscale(ctx) }() // mostly waits for metrics
 	t.Run("AtOnce", func(t *testing.T) {
 		for name, run := range map[string]func(*testing.T){
@@ -65,6 +66,7 @@ func TestKubelet(t *testing.T) {
 			})
 		}
 	})
+
 	t.Run("ManyStreams", func(t *testing.T) { // each number must exceed leakTolerance
 		f.manyStreams(t, framework.ShortOrLong(40, numFollows), framework.ShortOrLong(20, numExecs))
 	})
@@ -73,6 +75,7 @@ func TestKubelet(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	t.Run("KilledDuringStreams", f.testKilled)
 	t.Run("Unreachable", f.testUnreachable)
 }
@@ -89,6 +92,7 @@ func newFixture(t testing.TB) *fixture {
 			t.Error(err)
 		}
 	})
+
 	if err := f.createPods(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -100,25 +104,30 @@ func (f *fixture) createPods(ctx context.Context) error {
 	if err := f.CreateNamespace(ctx, namespace); err != nil {
 		return err
 	}
+
 	pods := f.Home.CoreV1().Pods(namespace)
 	for _, p := range []*corev1.Pod{loggingPod(), toolPod(), serverPod(), restartingPod()} {
 		if _, err := pods.Create(ctx, p, metav1.CreateOptions{}); err != nil {
 			return err
 		}
 	}
+
 	remote, err := f.TenantNamespace(ctx, namespace)
 	if err != nil {
 		return err
 	}
+
 	east := f.Lab.Cluster(framework.East).Config()
 	west := f.Lab.Cluster(framework.West).Config()
 	f.home = endpoint{"home", east, kubernetes.NewForConfigOrDie(east), namespace, framework.East}
 	f.provider = endpoint{"provider", west, kubernetes.NewForConfigOrDie(west), remote, framework.West}
+
 	for _, p := range []*corev1.Pod{loggingPod(), toolPod(), serverPod(), restartingPod()} {
 		if err := f.waitForRunning(ctx, p.Name); err != nil {
 			return err
 		}
 	}
+
 	return framework.PollUntil(ctx, waitTimeout, func(ctx context.Context) error { // wait for the first restart
 		p, err := pods.Get(ctx, restartingPod().Name, metav1.GetOptions{})
 		if err == nil && (len(p.Status.ContainerStatuses) == 0 || p.Status.ContainerStatuses[0].RestartCount == 0) {

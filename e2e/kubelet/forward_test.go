@@ -30,6 +30,7 @@ func (e endpoint) forwarder(protocol, pod string, ports []string, stop, ready ch
 		}
 		return portforward.New(dialer, ports, stop, ready, io.Discard, stderr)
 	}
+
 	transport, upgrader, err := spdy.RoundTripperFor(e.config)
 	if err != nil {
 		return nil, err
@@ -53,6 +54,7 @@ func (f *fixture) forwardPorts(t *testing.T, protocol string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- fw.ForwardPorts() }()
 	defer func() {
@@ -64,21 +66,25 @@ func (f *fixture) forwardPorts(t *testing.T, protocol string) {
 			t.Log(stderr.String())
 		}
 	}()
+
 	select {
 	case <-ready:
 	case err := <-done:
 		t.Fatal(err)
 	}
+
 	ports, err := fw.GetPorts()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	echo := fmt.Sprintf("127.0.0.1:%d", ports[0].Local)
 	web := fmt.Sprintf("127.0.0.1:%d", ports[1].Local)
 	var g errgroup.Group
 	for i := range 50 {
 		g.Go(func() error { return checkEcho(t.Context(), echo, int64(1000+i*1000)) })
 	}
+
 	g.Go(func() error { return checkEcho(t.Context(), echo, 32<<20) })
 	g.Go(func() error { return checkHTTPBody(t.Context(), "http://"+web+"/healthz", "ok\n") })
 	if err := g.Wait(); err != nil {
@@ -91,13 +97,16 @@ func (f *fixture) forwardPorts(t *testing.T, protocol string) {
 func checkEcho(ctx context.Context, addr string, size int64) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*waitTimeout)
 	defer cancel()
+
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
+
 	var g errgroup.Group
 	sent := sha256.New()
 	got := sha256.New()
@@ -105,6 +114,7 @@ func checkEcho(ctx context.Context, addr string, size int64) error {
 		_, err := io.CopyN(io.MultiWriter(conn, sent), randomBytes(), size)
 		return err
 	})
+
 	g.Go(func() error {
 		if n, err := io.CopyN(got, conn, size); err != nil {
 			return fmt.Errorf("%d bytes of %d came back: %w", n, size, err)
@@ -112,12 +122,14 @@ func checkEcho(ctx context.Context, addr string, size int64) error {
 		if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 			return err
 		}
+
 		n, err := io.Copy(io.Discard, conn)
 		if err == nil && n > 0 {
 			err = fmt.Errorf("%d bytes too many came back", n)
 		}
 		return err
 	})
+
 	if err := g.Wait(); err != nil {
 		return err
 	}
@@ -133,11 +145,13 @@ func checkHTTPBody(ctx context.Context, url, want string) error {
 	if err != nil {
 		return err
 	}
+
 	response, err := client.Do(request)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
+
 	got, err := io.ReadAll(response.Body)
 	if err == nil && string(got) != want {
 		err = fmt.Errorf("%s returned %q", url, got)

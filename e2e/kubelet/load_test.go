@@ -46,6 +46,7 @@ func (f *fixture) openStreams(t testing.TB, follows, execs int) *streamSet {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
+
 	l := &streamSet{count: follows + execs, results: make(chan error, follows+execs), cancel: cancel}
 	opened := make(chan struct{}, l.count)
 	begin := func(n int) {
@@ -55,11 +56,14 @@ func (f *fixture) openStreams(t testing.TB, follows, execs int) *streamSet {
 			go func() { l.results <- f.execOne(ctx, opened) }()
 		}
 	}
+
 	for n := range maxOpening {
 		begin(n)
 	}
+
 	timeout := time.NewTimer(2 * waitTimeout)
 	defer timeout.Stop()
+
 	for n := range l.count {
 		select {
 		case <-opened:
@@ -70,6 +74,7 @@ func (f *fixture) openStreams(t testing.TB, follows, execs int) *streamSet {
 			t.Fatalf("only %d of %d streams are open after %s", n, l.count, 2*waitTimeout)
 		}
 	}
+
 	return l
 }
 
@@ -94,6 +99,7 @@ func (f *fixture) followOne(ctx context.Context, opened chan<- struct{}) error {
 		return err
 	}
 	defer lines.Close()
+
 	in := bufio.NewScanner(lines)
 	for first := true; in.Scan(); first = false {
 		if first {
@@ -132,11 +138,13 @@ func (f *fixture) countResources(ctx context.Context) (resourceCounts, error) {
 	if err != nil {
 		return l, err
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return l, err
 	}
 	defer response.Body.Close()
+
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
 		return l, err
@@ -144,6 +152,7 @@ func (f *fixture) countResources(ctx context.Context) (resourceCounts, error) {
 	if _, err := fmt.Sscanf(string(text), "goroutine profile: total %d", &l.goroutines); err != nil {
 		return l, fmt.Errorf("%w in %.100q", err, text)
 	}
+
 	files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", f.consumer().PID()))
 	l.descriptors = len(files)
 	return l, err
@@ -157,10 +166,12 @@ func (f *fixture) manyStreams(t testing.TB, follows, execs int) (idle, busy int6
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l := f.openStreams(t, follows, execs)
 	busy = f.anonymousMemory(t)
 	l.cancel()
 	l.wait(t)
+
 	framework.Eventually(t, waitTimeout, "the streams' resources are released", func(ctx context.Context) error {
 		now, err := f.countResources(ctx)
 		if err == nil && (now.goroutines > before.goroutines+leakTolerance || now.descriptors > before.descriptors+leakTolerance) {
@@ -180,6 +191,7 @@ func (f *fixture) anonymousMemory(t testing.TB) int64 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, rest, _ := strings.Cut(string(status), "RssAnon:")
 	var kiB int64
 	if _, err := fmt.Sscan(rest, &kiB); err != nil {
@@ -197,29 +209,35 @@ func (f *fixture) testKilled(t *testing.T) {
 	for _, protocol := range []string{webSocketProtocol, spdyProtocol} {
 		in, stdin := io.Pipe()
 		defer in.Close()
+
 		go func() { _, _ = io.WriteString(stdin, "there\n") }()
 		go func() {
 			results <- f.home.run(t.Context(), protocol, "tool", "main", remotecommand.StreamOptions{Stdin: in, Stdout: &firstWriteNotifier{opened}}, "copy")
 		}()
+
 		select {
 		case <-opened:
 		case err := <-results:
 			t.Fatalf("a command has ended: %v", err)
 		}
 	}
+
 	home := f.Lab.Cluster(framework.East)
 	if err := home.Kill(t.Context(), lab.Spillwayd); err != nil {
 		t.Fatal(err)
 	}
+
 	l.wait(t)
 	for range cap(results) {
 		if err := <-results; err == nil || !strings.Contains(err.Error(), "the connection to the pod was lost") {
 			t.Errorf("a command that was cut ends with the error %v", err)
 		}
 	}
+
 	if err := home.Restart(t.Context(), lab.Spillwayd); err != nil {
 		t.Fatal(err)
 	}
+
 	framework.Eventually(t, waitTimeout, "a new stream works", func(ctx context.Context) error {
 		out, err := f.home.output(ctx, "say", "again", "", "0")
 		if err == nil && out != "again\n" {
@@ -247,6 +265,7 @@ func (f *fixture) testUnreachable(t *testing.T) {
 					return err
 				})
 			}()
+
 			for name, request := range map[string]func(context.Context) error{
 				"logs": func(ctx context.Context) error {
 					text, err := f.home.log(ctx, "talker", &corev1.PodLogOptions{Container: "lines", TailLines: ptr.To(int64(1))})
@@ -263,6 +282,7 @@ func (f *fixture) testUnreachable(t *testing.T) {
 				t.Run(name, func(t *testing.T) {
 					ctx, cancel := context.WithTimeout(t.Context(), unreachableTimeout)
 					defer cancel()
+
 					switch err := request(ctx); {
 					case err == nil:
 						t.Error("the request succeeded, want an error")

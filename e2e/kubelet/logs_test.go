@@ -26,6 +26,7 @@ func (f *fixture) testLogs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	since := metav1.NewTime(at.Add(time.Second))
 	for name, row := range map[string]struct {
 		pod  string
@@ -48,6 +49,7 @@ func (f *fixture) testLogs(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			providerLog, err := f.provider.log(t.Context(), row.pod, &row.o)
 			if err != nil {
 				t.Fatal(err)
@@ -60,6 +62,7 @@ func (f *fixture) testLogs(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("previous without a restart", func(t *testing.T) {
 		f.expectSameLogError(t, "talker", corev1.PodLogOptions{Container: "ticks", Previous: true})
 	})
@@ -78,6 +81,7 @@ func (f *fixture) waitForLogs(t *testing.T) (lines []string) {
 		if err != nil || !strings.Contains(all, "00001999") {
 			return fmt.Errorf("the log is incomplete: %v", err)
 		}
+
 		stamped, err := f.provider.log(ctx, "talker", &corev1.PodLogOptions{Container: "ticks", Timestamps: true})
 		lines = strings.Split(stamped, "\n")
 		if err != nil || len(lines) < ticks {
@@ -88,6 +92,7 @@ func (f *fixture) waitForLogs(t *testing.T) (lines []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return lines
 }
 
@@ -102,6 +107,7 @@ func (f *fixture) expectSameLogError(t *testing.T, pod string, o corev1.PodLogOp
 		}
 		messages = append(messages, strings.ReplaceAll(err.Error()+" "+text, e.namespace, "NAMESPACE"))
 	}
+
 	if messages[0] != messages[1] {
 		t.Errorf("home returned\n%s\nthe provider\n%s", messages[0], messages[1])
 	}
@@ -118,6 +124,7 @@ func (f *fixture) testLogsSince(t *testing.T) {
 		}
 		return err
 	})
+
 	if age := requested.Sub(first); age > 2*time.Second { // times in requests have a resolution of one second
 		t.Errorf("the first line was written %s before the request, want lines of the last second", age)
 	}
@@ -145,6 +152,7 @@ func (f *fixture) testAllContainers(t *testing.T) {
 			})
 			outputs = append(outputs, lines)
 		}
+
 		if diff := cmp.Diff(outputs[1], outputs[0]); diff != "" {
 			return fmt.Errorf("-provider +home:\n%s", diff)
 		}
@@ -197,6 +205,7 @@ func (e endpoint) followLatencies(t testing.TB, n int) []time.Duration {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
+
 	lines, err := e.kube.CoreV1().Pods(e.namespace).
 		GetLogs("talker", &corev1.PodLogOptions{Container: "ticks", Follow: true, Timestamps: true,
 			TailLines: ptr.To(int64(1))}).Stream(ctx)
@@ -204,12 +213,14 @@ func (e endpoint) followLatencies(t testing.TB, n int) []time.Duration {
 		t.Fatal(err)
 	}
 	defer lines.Close()
+
 	opened := time.Now()
 	var latencies []time.Duration
 	for in := bufio.NewScanner(lines); len(latencies) < n; {
 		if !in.Scan() {
 			t.Fatalf("the log ends after %d of %d new lines: %v", len(latencies), n, in.Err())
 		}
+
 		written, err := timestampOf(in.Text())
 		if err != nil {
 			t.Fatal(err)
@@ -218,5 +229,6 @@ func (e endpoint) followLatencies(t testing.TB, n int) []time.Duration {
 			latencies = append(latencies, time.Since(written))
 		}
 	}
+
 	return latencies
 }

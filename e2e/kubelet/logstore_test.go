@@ -113,10 +113,12 @@ func (f *fixture) podLogs(ctx context.Context, lines int) ([]string, error) {
 		if n := strings.Count(text, "\n"); o.Container == "main" && n != lines {
 			return nil, fmt.Errorf("a run of main has written %d lines of %d", n, lines)
 		}
+
 		for line := range strings.Lines(text) {
 			all = append(all, o.Container+" "+strings.TrimSuffix(line, "\n"))
 		}
 	}
+
 	slices.Sort(all)
 	return all, nil
 }
@@ -129,14 +131,17 @@ func storedLogs(ctx context.Context, address, pod string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("the store returned %s", response.Status)
 	}
+
 	var all []string
 	for in := json.NewDecoder(response.Body); ; {
 		var l struct {
@@ -144,6 +149,7 @@ func storedLogs(ctx context.Context, address, pod string) ([]string, error) {
 			At        time.Time `json:"_time"`
 			Container string    `json:"k8s.container.name"`
 		}
+
 		if err := in.Decode(&l); errors.Is(err, io.EOF) {
 			slices.Sort(all)
 			return all, nil
@@ -162,15 +168,18 @@ func (f *fixture) collectorAccount(t *testing.T, target string) (kubeconfig stri
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all = slices.DeleteFunc(all, func(m charts.Manifest) bool {
 		return !strings.Contains(m.Text, "app.kubernetes.io/component: logs") || m.Kind == "Deployment"
 	})
 	remove = f.applyManifests(t, all)
+
 	token, err := f.Home.CoreV1().ServiceAccounts(lab.SpillwayNamespace).CreateToken(t.Context(), "spillway-logs",
 		&authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config := rest.AnonymousClientConfig(f.home.config)
 	config.BearerToken = token.Status.Token
 	kubeconfig = filepath.Join(t.TempDir(), "kubeconfig")
@@ -191,9 +200,11 @@ func (f *fixture) applyManifests(t *testing.T, all []charts.Manifest) (remove fu
 		}
 		return nil
 	}
+
 	if err := apply("apply"); err != nil {
 		t.Fatal(err)
 	}
+
 	return func() {
 		if err := apply("delete", "--ignore-not-found"); err != nil {
 			t.Error(err)

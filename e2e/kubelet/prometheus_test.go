@@ -38,22 +38,26 @@ func (f *fixture) testPrometheus(t *testing.T) {
 	if err != nil {
 		t.Skip("prometheus is not in PATH: install a build with Kubernetes service discovery, such as conda-forge's (Debian's lacks it)")
 	}
+
 	all, err := charts.Render(map[string]any{"metrics": map[string]any{"scrapeConfig": map[string]any{"enabled": true, "interval": "2s"}}},
 		charts.RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	i := slices.IndexFunc(all, func(m charts.Manifest) bool { return m.Kind == "ScrapeConfig" })
 	accountManifests := slices.DeleteFunc(slices.Clone(all), func(m charts.Manifest) bool { return m.Name != scraperAccount })
 	if i < 0 || len(accountManifests) == 0 {
 		t.Fatal("the chart has no ScrapeConfig, or no ServiceAccount for it")
 	}
 	defer f.applyManifests(t, accountManifests)()
+
 	token, err := f.Home.CoreV1().ServiceAccounts(lab.SpillwayNamespace).CreateToken(t.Context(), scraperAccount,
 		&authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	address := freeAddress(t)
 	config := filepath.Join(dir, "config.yaml")
@@ -66,6 +70,7 @@ func (f *fixture) testPrometheus(t *testing.T) {
 	}
 	defer stopProcess(t, f.startProcess(t, "prometheus", program, "--config.file", config, "--storage.tsdb.path",
 		filepath.Join(dir, "data"), "--web.listen-address", address))
+
 	framework.Eventually(t, 2*waitTimeout, "Prometheus has the pod", func(ctx context.Context) error {
 		return checkSeries(ctx, address, fmt.Sprintf(
 			`container_memory_working_set_bytes{job="kubelet",metrics_path="/metrics/cadvisor",node=%q,namespace=%q,pod="tool",container!=""}`,
@@ -86,9 +91,11 @@ func prometheusConfig(t *testing.T, manifest, dir string) []byte {
 			Relabelings    []map[string]any    `json:"relabelings"`
 		} `json:"spec"`
 	}
+
 	if err := yaml.Unmarshal([]byte(manifest), &object); err != nil {
 		t.Fatal(err)
 	}
+
 	s := object.Spec
 	for _, r := range s.Relabelings {
 		for from, to := range map[string]string{"sourceLabels": "source_labels", "targetLabel": "target_label"} {
@@ -98,6 +105,7 @@ func prometheusConfig(t *testing.T, manifest, dir string) []byte {
 			}
 		}
 	}
+
 	job := map[string]any{
 		"job_name": "scrapeConfig/" + lab.SpillwayNamespace + "/spillway-kubelet", "scheme": strings.ToLower(s.Scheme),
 		"honor_labels":    s.HonorLabels,
@@ -107,6 +115,7 @@ func prometheusConfig(t *testing.T, manifest, dir string) []byte {
 		"kubernetes_sd_configs": []any{map[string]any{"role": strings.ToLower(s.Discovery[0]["role"]),
 			"kubeconfig_file": filepath.Join(dir, "kubeconfig")}},
 	}
+
 	out, err := yaml.Marshal(map[string]any{"scrape_configs": []any{job}})
 	if err != nil {
 		t.Fatal(err)
@@ -134,17 +143,20 @@ func checkSeries(ctx context.Context, address, query string) error {
 	if err != nil {
 		return err
 	}
+
 	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
+
 	var found struct {
 		Error string `json:"error"`
 		Data  struct {
 			Result []any `json:"result"`
 		} `json:"data"`
 	}
+
 	if err := json.NewDecoder(response.Body).Decode(&found); err != nil {
 		return err
 	}

@@ -63,6 +63,7 @@ func (f *fixture) testMetricsAPI(t *testing.T) {
 			getMetrics(ctx, f.Home, "nodes/"+framework.VirtualNode, &n),
 		)
 	})
+
 	var names []string
 	for _, c := range p.Containers {
 		names = append(names, c.Name)
@@ -70,15 +71,18 @@ func (f *fixture) testMetricsAPI(t *testing.T) {
 			t.Errorf("container %s has no memory: %+v", c.Name, c.Usage)
 		}
 	}
+
 	slices.Sort(names)
 	if diff := cmp.Diff([]string{"main", "reader", "terminal"}, names); diff != "" {
 		t.Errorf("containers: -want +got:\n%s", diff)
 	}
+
 	memory := n.Usage[corev1.ResourceMemory]
 	cpu := n.Usage[corev1.ResourceCPU]
 	if memory.Value() == 0 || cpu.IsZero() {
 		t.Errorf("the virtual node uses %+v", n.Usage)
 	}
+
 	for _, args := range [][]string{{"top", "pods"}, {"top", "pod", "tool", "--containers"}, {"top", "nodes"}} {
 		out, err := f.kubectl(t, f.home, args...).CombinedOutput()
 		if want := map[bool]string{true: framework.VirtualNode, false: "tool"}[args[1] == "nodes"]; err != nil ||
@@ -104,6 +108,7 @@ func parseSamples(text, remote string) []sample {
 		value, at, _ := strings.Cut(rest, " ")
 		out = append(out, sample{strings.ReplaceAll(series, `namespace="`+remote+`"`, `namespace="`+namespace+`"`), value, at})
 	}
+
 	return out
 }
 
@@ -120,6 +125,7 @@ func (f *fixture) testResourceMetrics(t *testing.T) {
 	if err != nil || len(nodes.Items) != 1 {
 		t.Fatalf("%d nodes: %v", len(nodes.Items), err)
 	}
+
 	realNode := nodes.Items[0].Name
 	seen := map[sample]bool{} // at the provider
 	matched := map[string]bool{}
@@ -130,31 +136,37 @@ func (f *fixture) testResourceMetrics(t *testing.T) {
 		if err != nil {
 			return err
 		}
+
 		var want []string
 		for _, s := range parseSamples(providerText, f.provider.namespace) {
 			seen[s] = true
 			everSeen[s.series] = true
 			want = append(want, s.series)
 		}
+
 		if stable == nil {
 			stable = want
 		}
+
 		stable = slices.DeleteFunc(stable, func(series string) bool { return !slices.Contains(want, series) })
 		homeText, err := resourceMetrics(ctx, f.Home, framework.VirtualNode)
 		if err != nil {
 			return err
 		}
+
 		var got []string
 		for _, s := range parseSamples(homeText, namespace) {
 			matched[s.series] = matched[s.series] || seen[s]
 			got = append(got, s.series)
 		}
+
 		missing := slices.DeleteFunc(slices.Clone(stable), func(series string) bool { return slices.Contains(got, series) })
 		extra := slices.DeleteFunc(slices.Clone(got), func(series string) bool { return everSeen[series] })
 		if len(missing)+len(extra) > 0 || len(stable) == 0 {
 			return fmt.Errorf("of %d series that the provider shows, home lacks %.1000q, and only home has %.1000q",
 				len(stable), missing, extra)
 		}
+
 		for _, series := range got {
 			if !matched[series] {
 				return fmt.Errorf("no sample of %s} matches one of the provider's", series)
@@ -205,10 +217,12 @@ func (f *fixture) autoscale(ctx context.Context) error {
 	if err := f.waitForReplicas(ctx, 1); err != nil {
 		return err
 	}
+
 	pods, err := f.Home.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app=worker"})
 	if err != nil {
 		return err
 	}
+
 	name := pods.Items[0].Name
 	for _, step := range []struct {
 		command  string
@@ -223,6 +237,7 @@ func (f *fixture) autoscale(ctx context.Context) error {
 			return fmt.Errorf("after %s: %w", step.command, err)
 		}
 	}
+
 	return nil
 }
 
@@ -236,6 +251,7 @@ func (f *fixture) waitForReplicas(ctx context.Context, want int32) error {
 		if d.Status.Replicas == want && d.Status.ReadyReplicas == want {
 			return nil
 		}
+
 		h, err := f.Home.AutoscalingV2().HorizontalPodAutoscalers(namespace).Get(ctx, "worker", metav1.GetOptions{})
 		if err != nil {
 			return err

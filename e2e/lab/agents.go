@@ -51,6 +51,7 @@ func (c *Cluster) startAgents(ctx context.Context, binary string) error {
 		}
 		c.lab.progress("cluster %s: the agent of node %s is running", c.Name(), node)
 	}
+
 	return nil
 }
 
@@ -65,6 +66,7 @@ func (c *Cluster) InstallAgent(ctx context.Context, node, binary string) error {
 	if err := os.WriteFile(filepath.Join(dir, agentProgram), program, 0o755); err != nil {
 		return fmt.Errorf("install the agent of node %s: %w", node, err)
 	}
+
 	// Like a pod's token, this token names the agent's node.
 	as, err := c.boundAccess(ctx, AgentNamespace, agentServiceAccount,
 		&authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: node})
@@ -80,22 +82,26 @@ func (c *Cluster) StartAgent(ctx context.Context, node string) error {
 	if err := c.lab.waitForAgentBinary(ctx, node); err != nil {
 		return err
 	}
+
 	cmd, err := c.lab.RealNodes().Command(context.WithoutCancel(ctx), node, "/node/"+agentProgram, "node", "--node-name", node,
 		"--kubeconfig", "/node/"+agentConfig)
 	if err != nil {
 		return fmt.Errorf("start the agent of node %s: %w", node, err)
 	}
+
 	log, err := os.OpenFile(c.lab.AgentLog(node), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("open the log of the agent of node %s: %w", node, err)
 	}
 	defer log.Close()
+
 	cmd.Stdout = log
 	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the agent of node %s: %w", node, err)
 	}
+
 	go func() { _ = cmd.Wait() }() // the agent exits when it or its node is killed
 	return nil
 }
@@ -104,6 +110,7 @@ func (c *Cluster) StartAgent(ctx context.Context, node string) error {
 func (l *Lab) waitForAgentBinary(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	var last error
 	err := poll(ctx, 50*time.Millisecond, func(ctx context.Context) (bool, error) {
 		cmd, err := l.RealNodes().Command(ctx, node, "test", "-x", "/node/"+agentProgram)
@@ -116,5 +123,6 @@ func (l *Lab) waitForAgentBinary(ctx context.Context, node string) error {
 	if err != nil {
 		return fmt.Errorf("wait for the agent binary on node %s: %w", node, errors.Join(err, last))
 	}
+
 	return nil
 }

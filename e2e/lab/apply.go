@@ -86,6 +86,7 @@ func (a *applier) applyObject(ctx context.Context, o *unstructured.Unstructured)
 func (a *applier) waitEstablished(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
+
 	crds := a.client.Resource(schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1",
 		Resource: "customresourcedefinitions"})
 	err := poll(ctx, 20*time.Millisecond, func(ctx context.Context) (bool, error) {
@@ -93,6 +94,7 @@ func (a *applier) waitEstablished(ctx context.Context) error {
 		if err != nil {
 			return false, err
 		}
+
 		for i := range list.Items {
 			if !hasCondition(&list.Items[i], "Established") {
 				return false, fmt.Errorf("%s is not established", list.Items[i].GetName())
@@ -103,6 +105,7 @@ func (a *applier) waitEstablished(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("wait for the CRDs: %w", err)
 	}
+
 	return nil
 }
 

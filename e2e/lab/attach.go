@@ -30,6 +30,7 @@ func Attach(name string) (*Lab, error) {
 	if !state.Ready || !IsAlive(name) {
 		return nil, fmt.Errorf("use lab %s: it is starting or stopping, or its owner has exited; see `lab status`", name)
 	}
+
 	l := &Lab{opts: Options{Name: name, Serve: true}, dir: Dir(name), startedAt: time.Now(), out: io.Discard, state: state, attached: true}
 	for i := range state.Clusters {
 		c, err := attachCluster(l, i)
@@ -38,6 +39,7 @@ func Attach(name string) (*Lab, error) {
 		}
 		l.clusters = append(l.clusters, c)
 	}
+
 	nodes, err := realnode.Open(realDir(name))
 	switch {
 	case err == nil:
@@ -61,19 +63,23 @@ func attachCluster(l *Lab, index int) (*Cluster, error) {
 	c.link = &Link{ownerAddr: strings.TrimPrefix(s.Proxy, "https://"), callOwner: func(request linkRequest) (now LinkState, err error) {
 		return now, c.callOwner(context.Background(), "link", request, &now) // a local socket responds immediately
 	}}
+
 	var err error
 	if c.ca, err = readAuthority(c.layout.cert("ca"), c.layout.key("ca")); err != nil {
 		return nil, err
 	}
+
 	kubeconfig, err := clientcmd.LoadFromFile(l.Kubeconfig())
 	if err != nil {
 		return nil, fmt.Errorf("read its kubeconfig: %w", err)
 	}
+
 	direct := s.Name + "-direct"
 	user := kubeconfig.AuthInfos[direct]
 	if user == nil {
 		return nil, fmt.Errorf("%s has no user %s", l.Kubeconfig(), direct)
 	}
+
 	c.admin = access{name: direct, server: s.Server, ca: c.ca.certPEM, cert: user.ClientCertificateData, key: user.ClientKeyData}
 	return c, nil
 }
@@ -88,6 +94,7 @@ func readAuthority(certFile, keyFile string) (*authority, error) {
 	if a.keyPEM, err = os.ReadFile(keyFile); err != nil {
 		return nil, err
 	}
+
 	cert, _ := pem.Decode(a.certPEM)
 	key, _ := pem.Decode(a.keyPEM)
 	if cert == nil || key == nil {
@@ -99,6 +106,7 @@ func readAuthority(certFile, keyFile string) (*authority, error) {
 	if a.key, err = x509.ParseECPrivateKey(key.Bytes); err != nil {
 		return nil, fmt.Errorf("read %s: %w", keyFile, err)
 	}
+
 	return a, nil
 }
 

@@ -43,13 +43,16 @@ const markerAgent = userAgent + "-marker"
 func (a *auditCounter) read(ctx context.Context, c *Cluster) ([]RequestCount, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.counts == nil {
 		a.counts = map[RequestKey]int64{}
 	}
+
 	a.markers++
 	marker := fmt.Sprintf("%s/%d", markerAgent, a.markers)
 	config := c.Config()
 	config.UserAgent = marker
+
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", c.Name(), err)
@@ -57,8 +60,10 @@ func (a *auditCounter) read(ctx context.Context, c *Cluster) ([]RequestCount, er
 	if err := client.Discovery().RESTClient().Get().AbsPath("/version").Do(ctx).Error(); err != nil {
 		return nil, fmt.Errorf("mark the audit log of %s: %w", c.Name(), err)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
+
 	err = poll(ctx, 20*time.Millisecond, func(context.Context) (bool, error) {
 		return a.readToMarkerLocked(c.layout.auditLog(), marker)
 	})
@@ -75,9 +80,11 @@ func (a *auditCounter) readToMarkerLocked(path, marker string) (bool, error) {
 		return false, err
 	}
 	defer f.Close()
+
 	if _, err := f.Seek(a.offset, io.SeekStart); err != nil {
 		return false, err
 	}
+
 	lines := bufio.NewReaderSize(f, 1<<20)
 	for {
 		line, err := lines.ReadBytes('\n')
@@ -87,6 +94,7 @@ func (a *auditCounter) readToMarkerLocked(path, marker string) (bool, error) {
 		if err != nil {
 			return false, err
 		}
+
 		a.offset += int64(len(line))
 		key, agent, err := parseAudit(line)
 		if err != nil {
@@ -123,16 +131,19 @@ func parseAudit(line []byte) (RequestKey, string, error) {
 	if err := json.Unmarshal(line, &e); err != nil {
 		return RequestKey{}, "", err
 	}
+
 	longRunning := e.Verb == "watch"
 	counted := e.ObjectRef != nil && e.ObjectRef.Resource != "" &&
 		(e.Stage == "Panic" || longRunning == (e.Stage == "ResponseStarted"))
 	if !counted {
 		return RequestKey{}, e.UserAgent, nil
 	}
+
 	verb := e.Verb
 	if u, err := url.Parse(e.RequestURI); err == nil && verb == "patch" && u.Query().Has("force") {
 		verb = "apply" // only server-side apply has this parameter
 	}
+
 	return RequestKey{
 		Verb: verb, Group: e.ObjectRef.APIGroup, Resource: e.ObjectRef.Resource,
 		Subresource: e.ObjectRef.Subresource, Client: clientName(e.UserAgent), Code: e.ResponseStatus.Code,

@@ -31,6 +31,7 @@ func (c *Cluster) RestoreBackup(ctx context.Context) error {
 			}
 		}
 	}
+
 	if err := c.replaceDir(c.layout.file("backup"), c.layout.file("etcd")); err != nil {
 		return err
 	}
@@ -43,6 +44,7 @@ func (c *Cluster) RestoreBackup(ctx context.Context) error {
 	if err := c.Restart(ctx, APIServer); err != nil {
 		return err
 	}
+
 	for _, name := range cachingComponents {
 		if p := c.Component(name); p != nil {
 			if err := p.Restart(); err != nil {

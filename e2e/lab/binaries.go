@@ -49,10 +49,12 @@ func Binaries(ctx context.Context, progress io.Writer, names ...string) (map[str
 	if !wantsDownload() {
 		return build(ctx, progress, names)
 	}
+
 	paths, err := download(ctx, progress, names)
 	if err != nil {
 		return nil, err
 	}
+
 	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return paths[name] != "" })
 	reason := "building these because no release publishes them with a checksum: " + strings.Join(others, ", ")
 	built, err := build(ctx, &headerWriter{progress, reason}, others)
@@ -76,6 +78,7 @@ func build(ctx context.Context, progress io.Writer, names []string) (map[string]
 		}
 		wanted[caches[m.folder]] = append(wanted[caches[m.folder]], name)
 	}
+
 	paths := map[string]string{}
 	for _, folder := range slices.Sorted(maps.Keys(caches)) {
 		found, err := caches[folder].get(ctx, wanted[caches[folder]])

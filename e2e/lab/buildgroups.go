@@ -94,6 +94,7 @@ func mergeGroups(groups []buildGroup) (joined []buildGroup) {
 		joined[i].packages = slices.Concat(joined[i].packages, g.packages)
 		joined[i].ldflags = cmp.Or(joined[i].ldflags, g.ldflags)
 	}
+
 	return joined
 }
 

@@ -38,10 +38,12 @@ func openCache(ctx context.Context, m module, progress io.Writer) (*cache, error
 	if err != nil {
 		return nil, err
 	}
+
 	version, err := exec.CommandContext(ctx, "go", "env", "GOVERSION").Output()
 	if err != nil {
 		return nil, fmt.Errorf("get Go version (the lab builds Kubernetes from source, so it needs Go in the PATH): %w", err)
 	}
+
 	key := cacheKey(m.files, m.groups, strings.TrimSpace(string(version))+" "+runtime.GOOS+"/"+runtime.GOARCH)
 	c := &cache{module: m, dir: filepath.Join(base, key), progress: progress}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
@@ -85,14 +87,17 @@ func (c *cache) get(ctx context.Context, names []string) (map[string]string, err
 	for _, name := range names {
 		paths[name] = c.path(name)
 	}
+
 	if len(c.missing(names)) == 0 {
 		return paths, nil
 	}
+
 	lock, err := c.lock(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("lock the cache of binaries: %w", err)
 	}
 	defer lock.Close()
+
 	// another process may have built some while this one waited for the lock
 	for _, group := range mergeGroups(c.missing(names)) {
 		if err := c.build(ctx, group); err != nil {
@@ -135,11 +140,13 @@ func (c *cache) build(ctx context.Context, g buildGroup) error {
 	if err != nil {
 		return err
 	}
+
 	out, err := os.MkdirTemp(c.dir, ".build-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(out)
+
 	start := time.Now()
 	names := strings.Join(g.names(), ", ")
 	fmt.Fprintf(c.progress, "building %s (once; the first time takes minutes)\n", names)
@@ -151,6 +158,7 @@ func (c *cache) build(ctx context.Context, g buildGroup) error {
 	if err != nil {
 		return err
 	}
+
 	for i, pkg := range g.packages {
 		built := filepath.Join(out, fileName(pkg))
 		if len(g.packages) == 1 {
@@ -160,6 +168,7 @@ func (c *cache) build(ctx context.Context, g buildGroup) error {
 			return err
 		}
 	}
+
 	fmt.Fprintf(c.progress, "built %s in %s\n", names, time.Since(start).Round(time.Second))
 	return nil
 }
@@ -169,6 +178,7 @@ func (c *cache) run(ctx context.Context, work, out string, g buildGroup) error {
 	if len(g.packages) == 1 {
 		target += g.names()[0]
 	}
+
 	args := []string{"build", "-o", target, "-ldflags", cmp.Or(g.ldflags, "-s -w")}
 	if c.module.incompleteSum {
 		args = append(args, "-mod=mod")
@@ -176,12 +186,14 @@ func (c *cache) run(ctx context.Context, work, out string, g buildGroup) error {
 	if g.tags != "" {
 		args = append(args, "-tags", g.tags)
 	}
+
 	cmd := exec.CommandContext(ctx, "go", append(args, g.packages...)...)
 	cmd.Dir = work
 	cgo := "0"
 	if g.cgo {
 		cgo = "1"
 	}
+
 	// GOFLAGS could hold -mod=vendor or tags of the caller's project.
 	cmd.Env = slices.Concat(os.Environ(), gobuild.NoGCEnv(), []string{
 		"CGO_ENABLED=" + cgo, "GOWORK=off", gobuild.CleanFlags, "GOOS=" + runtime.GOOS,
@@ -189,6 +201,7 @@ func (c *cache) run(ctx context.Context, work, out string, g buildGroup) error {
 	})
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) }
 	cmd.WaitDelay = 10 * time.Second
+
 	output, err := cmd.CombinedOutput()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -199,6 +212,7 @@ func (c *cache) run(ctx context.Context, work, out string, g buildGroup) error {
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, output)
 	}
+
 	return nil
 }
 
@@ -222,6 +236,7 @@ func runPeriodically(d time.Duration, f func()) (stop func()) {
 		defer close(ended)
 		ticker := time.NewTicker(d)
 		defer ticker.Stop()
+
 		for {
 			select {
 			case <-ticker.C:
@@ -231,6 +246,7 @@ func runPeriodically(d time.Duration, f func()) (stop func()) {
 			}
 		}
 	}()
+
 	return func() {
 		close(done)
 		<-ended

@@ -40,19 +40,23 @@ func BuildWithClockOffset(ctx context.Context) (program string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	root, err := gobuild.CheckoutRoot()
 	if err != nil {
 		return "", err
 	}
+
 	source := filepath.Join(folder, "ahead.go.txt") // the suffix keeps Go tools from treating the file as source
 	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, "cmd", Spillwayd, "ahead.go"): source}})
 	if err != nil {
 		return "", err
 	}
+
 	list := filepath.Join(folder, "overlay.json")
 	if err := errors.Join(os.WriteFile(source, []byte(clockSkewSource), 0o644), os.WriteFile(list, overlay, 0o644)); err != nil {
 		return "", err
 	}
+
 	program = filepath.Join(folder, Spillwayd)
 	cmd := exec.CommandContext(ctx, "go", "build", gobuild.StripFlag, "-overlay", list, "-o", program, "./cmd/"+Spillwayd)
 	cmd.Dir = root

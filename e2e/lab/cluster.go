@@ -101,9 +101,11 @@ func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluste
 		podCIDR: opts.PodCIDR, serviceCIDR: opts.ServiceCIDR, advertise: address, egress: l.opts.InCluster && !opts.light,
 		light: opts.light,
 	}}
+
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return c, fmt.Errorf("create directory of cluster %s: %w", opts.Name, err)
 	}
+
 	address = cmp.Or(address, "127.0.0.1")
 	var err error
 	if c.layout.port, err = reservePort(address); err != nil {
@@ -114,12 +116,14 @@ func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluste
 			return c, err
 		}
 	}
+
 	if l.opts.Profiling && !opts.light {
 		if c.layout.profiles, err = reservePort("127.0.0.1"); err != nil {
 			return c, err
 		}
 		l.progress("cluster %s: the controller manager serves profiles at https://%s/debug/pprof", opts.Name, c.layout.profiles.addr())
 	}
+
 	if err := c.startProxies(ctx); err != nil {
 		return c, fmt.Errorf("start the proxies of cluster %s: %w", opts.Name, err)
 	}
@@ -148,10 +152,12 @@ func (c *Cluster) writeFiles() error {
 	if err != nil {
 		return err
 	}
+
 	front, err := newAuthority("spillway-lab " + c.Name() + " front proxy")
 	if err != nil {
 		return err
 	}
+
 	c.ca = ca
 	hosts := []string{c.layout.port.ip, "127.0.0.1", "localhost", firstAddress(c.opts.ServiceCIDR),
 		"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}
@@ -159,6 +165,7 @@ func (c *Cluster) writeFiles() error {
 	if err != nil {
 		return err
 	}
+
 	err = errors.Join(
 		c.layout.write("ca", ca.certPEM, ca.keyPEM),
 		os.WriteFile(c.layout.cert(rootCA), ca.certPEM, 0o600),
@@ -178,6 +185,7 @@ func (c *Cluster) writeFiles() error {
 	if err != nil {
 		return err
 	}
+
 	c.admin, err = c.access(subject{name: "admin", groups: []string{adminGroup}})
 	c.admin.name = c.Name() + "-direct"
 	return err
@@ -219,6 +227,7 @@ func (c *Cluster) up(ctx context.Context) error {
 	if err := c.waitFor(ctx, APIServer, c.apiReady); err != nil {
 		return err
 	}
+
 	c.lab.progress("cluster %s: API server ready", c.Name())
 	if err := errors.Join(
 		c.start(ControllerManager, c.layout.controllerManagerArgs()),
@@ -226,6 +235,7 @@ func (c *Cluster) up(ctx context.Context) error {
 	); err != nil {
 		return err
 	}
+
 	if err := c.startMetrics(ctx); err != nil {
 		return fmt.Errorf("cluster %s: %w", c.Name(), err)
 	}
@@ -235,6 +245,7 @@ func (c *Cluster) up(ctx context.Context) error {
 	if err := c.startStorage(ctx); err != nil {
 		return fmt.Errorf("cluster %s: %w", c.Name(), err)
 	}
+
 	nodes := simulatedNodes(c.index, c.opts)
 	if len(nodes) > 0 || c.opts.Karpenter {
 		if err := c.start(Kwok, c.layout.kwokArgs()); err != nil {
@@ -244,6 +255,7 @@ func (c *Cluster) up(ctx context.Context) error {
 	if err := createNodes(ctx, c.client(), nodes); err != nil {
 		return fmt.Errorf("cluster %s: %w", c.Name(), err)
 	}
+
 	err := c.waitFor(ctx, ControllerManager, func(ctx context.Context) error {
 		return waitUsable(ctx, c.client(), len(nodes))
 	})
@@ -262,6 +274,7 @@ func (c *Cluster) start(component string, args []string, env ...string) error {
 	if err != nil {
 		return err
 	}
+
 	p, err := c.lab.startProcess(Process{
 		Name: c.Name() + "-" + component, Path: path, Args: args, Env: env, Dir: c.layout.dir, tuned: true,
 		prioritized: component == APIServer, light: c.opts.light,
@@ -269,8 +282,10 @@ func (c *Cluster) start(component string, args []string, env ...string) error {
 	if err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.procs[component] = p
 	return nil
 }
@@ -283,6 +298,7 @@ func (c *Cluster) waitFor(ctx context.Context, component string, ready func(cont
 	p := c.Component(component)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+
 	result := make(chan error, 1)
 	go func() { result <- ready(ctx) }()
 	select {
@@ -317,6 +333,7 @@ func (c *Cluster) apiReady(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("wait for the API server of %s: %w", c.Name(), err)
 	}
+
 	return nil
 }
 
@@ -339,6 +356,7 @@ func (c *Cluster) close() {
 	if c.egress != nil {
 		c.egress.close()
 	}
+
 	for _, p := range []*port{c.layout.port, c.layout.metrics, c.layout.profiles} {
 		if p != nil {
 			p.Close()

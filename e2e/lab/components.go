@@ -94,6 +94,7 @@ func (l layout) apiServerArgs() []string {
 		"--service-cluster-ip-range=" + l.serviceCIDR,
 		fmt.Sprintf("--profiling=%t", l.profiles != nil),
 	}
+
 	if l.advertise != "" {
 		args = append(args, "--advertise-address="+l.advertise)
 	} else {
@@ -101,6 +102,7 @@ func (l layout) apiServerArgs() []string {
 		// API server from detecting one.
 		args = append(args, "--advertise-address=192.0.2.1", "--endpoint-reconciler-type=none")
 	}
+
 	if l.podGroups {
 		args = append(args, podGroupsGate, "--runtime-config=scheduling.k8s.io/v1beta1=true")
 	}
@@ -110,6 +112,7 @@ func (l layout) apiServerArgs() []string {
 	if l.egress {
 		args = append(args, "--egress-selector-config-file="+l.file("egress.yaml"))
 	}
+
 	if l.audit {
 		args = append(args,
 			"--audit-policy-file="+l.file("audit-policy.yaml"),
@@ -119,6 +122,7 @@ func (l layout) apiServerArgs() []string {
 			"--audit-log-maxsize=0",
 		)
 	}
+
 	return args
 }
 
@@ -146,6 +150,7 @@ func (l layout) controllerManagerArgs() []string {
 	if l.light {
 		controllers = lightControllers
 	}
+
 	return append(slices.Concat(l.controllerArgs(), l.profilingArgs()),
 		"--horizontal-pod-autoscaler-sync-period="+AutoscalerPeriod.String(),
 		"--kubeconfig="+l.kubeconfig(ControllerManager),

@@ -51,6 +51,7 @@ func (c *Cluster) Kill(ctx context.Context, name string) error {
 	if err := c.checkSimulated(ctx, name); err != nil {
 		return err
 	}
+
 	return setSimulated(ctx, c.client(), name, false)
 }
 
@@ -70,6 +71,7 @@ func (c *Cluster) Restart(ctx context.Context, name string) error {
 	if err := c.checkSimulated(ctx, name); err != nil {
 		return err
 	}
+
 	return setSimulated(ctx, c.client(), name, true)
 }
 
@@ -84,6 +86,7 @@ func (c *Cluster) restart(ctx context.Context, name string, p *Proc) error {
 	if err := c.waitFor(ctx, name, c.apiReady); err != nil || !wasDown {
 		return err
 	}
+
 	for _, controller := range []string{ControllerManager, Scheduler} {
 		if p := c.Component(controller); p != nil && p.Running() {
 			if err := restartUntilStable(ctx, p); err != nil {
@@ -105,6 +108,7 @@ func restartUntilStable(ctx context.Context, p *Proc) error {
 		if err := p.Restart(); err != nil {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -113,6 +117,7 @@ func restartUntilStable(ctx context.Context, p *Proc) error {
 		case <-p.Done():
 		}
 	}
+
 	return p.exitError()
 }
 
@@ -129,6 +134,7 @@ func (c *Cluster) checkSimulated(ctx context.Context, name string) error {
 	if slices.Contains(nodes, name) {
 		return nil
 	}
+
 	_, err := c.client().CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
 	switch {
 	case err == nil:

@@ -62,15 +62,18 @@ func (l *Lab) Serve(ctx context.Context, ready func()) error {
 	if err != nil {
 		return fmt.Errorf("listen on the control socket: %w", err)
 	}
+
 	server := &http.Server{Handler: l.controlHandler(), ReadHeaderTimeout: 10 * time.Second}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(ln) }()
 	ready()
+
 	select {
 	case err = <-served:
 		return fmt.Errorf("serve the control socket: %w", err)
 	case <-ctx.Done():
 	}
+
 	err = server.Close()
 	<-served
 	return err
@@ -90,6 +93,7 @@ func (l *Lab) controlHandler() http.Handler {
 			writeResponse(w, result, err)
 		})
 	}
+
 	on("POST /clusters/{cluster}/link", changeLink)
 	on("POST /clusters/{cluster}/kill", func(r *http.Request, c *Cluster) (any, error) {
 		name, err := decodeBody[nameRequest](r)
@@ -99,6 +103,7 @@ func (l *Lab) controlHandler() http.Handler {
 		name, err := decodeBody[nameRequest](r)
 		return struct{}{}, errors.Join(err, c.Restart(r.Context(), name.Name))
 	})
+
 	on("POST /clusters/{cluster}/blocks", func(r *http.Request, c *Cluster) (any, error) {
 		node, err := decodeBody[nameRequest](r)
 		if err != nil {
@@ -106,6 +111,7 @@ func (l *Lab) controlHandler() http.Handler {
 		}
 		return c.AddBlock(r.Context(), node.Name)
 	})
+
 	on("GET /clusters/{cluster}/requests", func(r *http.Request, c *Cluster) (any, error) {
 		return c.Requests(r.Context())
 	})
@@ -123,6 +129,7 @@ func changeLink(r *http.Request, c *Cluster) (any, error) {
 	case request.Cut != "":
 		err = c.Link().Cut(request.Cut)
 	}
+
 	return c.Link().State(), err
 }
 
@@ -147,6 +154,7 @@ func (l *Lab) statuses() []ClusterStatus {
 		}
 		all = append(all, s)
 	}
+
 	return all
 }
 
@@ -177,26 +185,32 @@ func callControl(ctx context.Context, name string, path []string, request, resul
 	if request != nil {
 		method = http.MethodPost
 	}
+
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socketPath(name))
 	}}}
 	defer client.CloseIdleConnections()
+
 	data, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
+
 	for i := range path {
 		path[i] = url.PathEscape(path[i])
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, "http://lab/"+strings.Join(path, "/"), bytes.NewReader(data))
 	if err != nil {
 		return err
 	}
+
 	response, err := client.Do(r)
 	if err != nil {
 		return fmt.Errorf("the owner of lab %s does not respond (%w): is it a test's lab, or has it died? See `lab status`", name, err)
 	}
 	defer response.Body.Close()
+
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
 		return fmt.Errorf("read from the owner of lab %s: %w", name, err)
@@ -207,5 +221,6 @@ func callControl(ctx context.Context, name string, path []string, request, resul
 	if result == nil {
 		return nil
 	}
+
 	return json.Unmarshal(text, result)
 }

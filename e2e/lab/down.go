@@ -21,24 +21,30 @@ func (l *Lab) Down(ctx context.Context) error {
 		l.mu.Unlock()
 		return nil
 	}
+
 	procs := l.procs
 	l.mu.Unlock()
+
 	// Stop in reverse order and before the clusters, which these processes may need for a graceful shutdown.
 	var errs []error
 	for i := len(procs) - 1; i >= 0; i-- {
 		errs = append(errs, procs[i].Stop(ctx))
 	}
+
 	stuck := l.stuckLeaders(procs)
 	if l.attached {
 		return errors.Join(append(errs, stuck)...)
 	}
+
 	errs = append(errs, removeLab(ctx, l.Name()))
 	for _, c := range l.clusters {
 		c.close()
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("tear down lab %s: %w", l.Name(), err)
 	}
+
 	l.mu.Lock()
 	l.down = true
 	l.mu.Unlock()
@@ -82,8 +88,10 @@ func lockOrphaned(ctx context.Context, name string) (*os.File, error) {
 	if s, stateErr := ReadState(name); stateErr != nil || s.Owner.running() {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
+
 	_ = poll(ctx, 10*time.Millisecond, func(context.Context) (bool, error) {
 		lock, err = tryLock(path)
 		return !errors.Is(err, errLocked), err
@@ -97,6 +105,7 @@ func sweepTempDirs() error {
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	for _, dir := range remaining {
 		if info, err := os.Stat(dir); err == nil && time.Since(info.ModTime()) > time.Minute {
@@ -122,6 +131,7 @@ func DownNamed(ctx context.Context, name string, force bool) error {
 		}
 		return removeLab(ctx, name)
 	}
+
 	if IsAlive(name) {
 		if err := terminateOwner(ctx, name, force); err != nil {
 			return err
@@ -145,6 +155,7 @@ func terminateOwner(ctx context.Context, name string, force bool) error {
 	if !s.Owner.running() {
 		return nil
 	}
+
 	signal := syscall.SIGTERM
 	if !s.Serve {
 		signal = syscall.SIGKILL
@@ -152,8 +163,10 @@ func terminateOwner(ctx context.Context, name string, force bool) error {
 	if err := syscall.Kill(s.Owner.PID, signal); err != nil && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("terminate the owner of lab %s, process %s: %w", name, s.Owner, err)
 	}
+
 	wait, cancel := context.WithTimeout(ctx, ownerShutdownTimeout)
 	defer cancel()
+
 	err = poll(wait, 50*time.Millisecond, func(context.Context) (bool, error) { return !IsAlive(name), nil })
 	if err == nil {
 		return nil
@@ -164,6 +177,7 @@ func terminateOwner(ctx context.Context, name string, force bool) error {
 	if err := s.Owner.kill(); err != nil {
 		return err
 	}
+
 	return poll(ctx, 50*time.Millisecond, func(context.Context) (bool, error) { return !IsAlive(name), nil })
 }
 
@@ -182,6 +196,7 @@ func removeLab(ctx context.Context, name string) error {
 	if err := removeDir(name); err != nil {
 		return fmt.Errorf("remove the files of lab %s: %w", name, err)
 	}
+
 	_ = os.Remove(Root()) // succeeds only if this was the last lab
 	return nil
 }
@@ -194,11 +209,13 @@ const killTimeout = 30 * time.Second
 func killMarked(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
+
 	return poll(ctx, 20*time.Millisecond, func(context.Context) (bool, error) {
 		remaining, err := markedProcesses(name)
 		if err != nil || len(remaining) == 0 {
 			return err == nil, err
 		}
+
 		var names []string
 		for _, p := range remaining {
 			names = append(names, p.String())

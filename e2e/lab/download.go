@@ -47,10 +47,12 @@ func downloadFiles(ctx context.Context, progress io.Writer, files []release.File
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := openDownloads(source, files, progress)
 	if err != nil {
 		return nil, err
 	}
+
 	paths := map[string]string{}
 	var wanted []release.File
 	for _, f := range files {
@@ -61,6 +63,7 @@ func downloadFiles(ctx context.Context, progress io.Writer, files []release.File
 			}
 		}
 	}
+
 	err = c.fetch(ctx, source, wanted)
 	if err != nil && ctx.Err() == nil {
 		err = fmt.Errorf("%w (without DOWNLOAD=1, or %s, the lab builds its programs instead)", err, downloadEnv)
@@ -88,10 +91,12 @@ func openDownloads(source *release.Source, files []release.File, progress io.Wri
 	if err != nil {
 		return nil, err
 	}
+
 	h := sha256.New()
 	for _, f := range files {
 		fmt.Fprintln(h, source.URL(f))
 	}
+
 	c := &cache{dir: filepath.Join(base, "release-"+hex.EncodeToString(h.Sum(nil))[:16]), progress: progress}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("create cache directory: %w", err)
@@ -104,20 +109,24 @@ func (c *cache) fetch(ctx context.Context, source *release.Source, files []relea
 	if len(c.missingFiles(files)) == 0 {
 		return nil
 	}
+
 	lock, err := c.lock(ctx)
 	if err != nil {
 		return fmt.Errorf("lock the cache of programs: %w", err)
 	}
 	defer lock.Close()
+
 	left, err := filepath.Glob(filepath.Join(c.dir, release.TempDirPrefix+"*"))
 	if err != nil {
 		return err
 	}
+
 	for _, dir := range left { // left by a killed process
 		if err := os.RemoveAll(dir); err != nil {
 			return err
 		}
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentDownloads)
 	for _, f := range c.missingFiles(files) { // another process may have downloaded some while this one waited for the lock
@@ -138,6 +147,7 @@ func (c *cache) missingFiles(files []release.File) []release.File {
 			}
 		}
 	}
+
 	return missing
 }
 
@@ -148,12 +158,14 @@ func PackReleases(ctx context.Context, progress io.Writer, folder string) error 
 	if err != nil {
 		return err
 	}
+
 	var names []string
 	for _, f := range files {
 		for program := range f.Programs {
 			names = append(names, program)
 		}
 	}
+
 	programs, err := build(ctx, progress, names)
 	if err != nil {
 		return err

@@ -37,6 +37,7 @@ func useMirror(t *testing.T, packed string) (cache string, requests *sync.Map) {
 		files.ServeHTTP(w, r)
 	}))
 	t.Cleanup(mirror.Close)
+
 	cache = t.TempDir()
 	t.Setenv(cacheEnv, cache)
 	t.Setenv(downloadEnv, "1")
@@ -51,16 +52,19 @@ func packFakeReleases(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	word := filepath.Join(t.TempDir(), "word")
 	if err := os.WriteFile(word, []byte("a program"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	programs := map[string]string{}
 	for _, f := range files {
 		for name := range f.Programs {
 			programs[name] = word
 		}
 	}
+
 	packed := t.TempDir()
 	if err := release.Pack(files, programs, packed); err != nil {
 		t.Fatal(err)
@@ -77,10 +81,12 @@ func TestDownload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	left := filepath.Join(filepath.Dir(first), release.TempDirPrefix+"1")
 	if err := os.Mkdir(left, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	var g errgroup.Group
 	for range 3 {
 		g.Go(func() error {
@@ -93,15 +99,18 @@ func TestDownload(t *testing.T) {
 			return err
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
+
 	requests.Range(func(path, n any) bool {
 		if n := n.(*atomic.Int64).Load(); n != 1 {
 			t.Errorf("%s was requested %d times", path, n)
 		}
 		return true
 	})
+
 	if entries, err := os.ReadDir(cache); err != nil || len(entries) != 1 {
 		t.Errorf("the cache has %v, %v: was something built?", entries, err)
 	}
@@ -130,6 +139,7 @@ func TestDownload_Versions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	published := map[string]bool{}
 	for _, f := range files {
 		for name := range f.Programs {
@@ -142,6 +152,7 @@ func TestDownload_Versions(t *testing.T) {
 			}
 		}
 	}
+
 	others := slices.DeleteFunc(AllBinaryNames(), func(name string) bool { return published[name] })
 	if diff := cmp.Diff([]string{Kwok, MetricsServer, Karpenter, VictoriaLogs, "flannel", realnode.Policies,
 		CSIProvisioner, CSIResizer}, others); diff != "" {
@@ -182,10 +193,12 @@ func TestDownload_RealNodes(t *testing.T) {
 	if missing := realnode.Preflight(); len(missing) > 0 {
 		t.Skip(strings.Join(missing, "; "))
 	}
+
 	packed := t.TempDir()
 	if err := PackReleases(t.Context(), logWriter{t}, packed); err != nil {
 		t.Fatal(err)
 	}
+
 	cache, _ := useMirror(t, packed)
 	var said bytes.Buffer
 	begun := time.Now()
@@ -193,18 +206,21 @@ func TestDownload_RealNodes(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, said.String())
 	}
+
 	t.Logf("downloaded, and a real node Ready with DNS, after %.1f s\n%s", time.Since(begun).Seconds(), said.String())
 	t.Cleanup(func() {
 		if err := l.Down(context.WithoutCancel(t.Context())); err != nil {
 			t.Error(err)
 		}
 	})
+
 	for _, name := range slices.Sorted(maps.Keys(l.binaries)) {
 		if folder := filepath.Base(filepath.Dir(l.binaries[name])); !strings.HasPrefix(folder, "release-") ||
 			!strings.HasPrefix(l.binaries[name], cache) {
 			t.Errorf("%s is not from the mirror but %s", name, l.binaries[name])
 		}
 	}
+
 	if strings.Contains(said.String(), "building") {
 		t.Errorf("something was built:\n%s", said.String())
 	}

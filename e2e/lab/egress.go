@@ -48,6 +48,7 @@ func serveEgress(ctx context.Context, socket string, dial func(context.Context, 
 	if err != nil {
 		return nil, fmt.Errorf("listen for the API server: %w", err)
 	}
+
 	e := &egress{dial: dial, served: make(chan struct{}), open: map[net.Conn]struct{}{}}
 	e.server = &http.Server{Handler: e, ReadHeaderTimeout: 10 * time.Second}
 	go func() {
@@ -63,24 +64,29 @@ func (e *egress) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "only CONNECT", http.StatusMethodNotAllowed)
 		return
 	}
+
 	backend, err := e.dial(r.Context(), r.Host)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return
 	}
 	defer backend.Close()
+
 	client, _, err := http.NewResponseController(w).Hijack() // nothing is buffered, because the client waits for the response
 	if err != nil {
 		return
 	}
 	defer client.Close()
+
 	if !e.track(client, backend) {
 		return
 	}
 	defer e.untrack(client, backend)
+
 	if _, err := fmt.Fprint(client, "HTTP/1.1 200 OK\r\n\r\n"); err != nil {
 		return
 	}
+
 	var both sync.WaitGroup
 	both.Go(func() { copyAndCloseWrite(backend, client) })
 	copyAndCloseWrite(client, backend)
@@ -144,10 +150,12 @@ func (c *Cluster) dialInside(ctx context.Context, address string) (net.Conn, err
 	if at, err := netip.ParseAddrPort(address); err == nil && at.Addr().IsLoopback() {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	}
+
 	nodes, err := realnode.Open(realDir(c.lab.Name())) // works before all nodes are ready
 	if err != nil {
 		return nil, err
 	}
+
 	var errs []error
 	for _, node := range c.lab.real.names(c.index) {
 		conn, err := nodes.Dial(ctx, node, address)

@@ -22,6 +22,7 @@ func connect(t *testing.T, socket, address string) (net.Conn, *http.Response) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
+
 	fmt.Fprintf(conn, "CONNECT %s HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", address)
 	answer, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: http.MethodConnect})
 	if err != nil {
@@ -35,6 +36,7 @@ func TestEgress(t *testing.T) {
 	const socket = "egress.sock"
 	far, end := net.Pipe()
 	asked := make(chan string, 1)
+
 	e, err := serveEgress(t.Context(), socket, func(_ context.Context, address string) (net.Conn, error) {
 		if address != "10.0.0.1:443" {
 			return nil, errors.New("no listener")
@@ -50,19 +52,23 @@ func TestEgress(t *testing.T) {
 	} else if words, _ := io.ReadAll(answer.Body); !strings.Contains(string(words), "no listener") {
 		t.Errorf("the reason is missing: %q", words)
 	}
+
 	conn, answer := connect(t, socket, "10.0.0.1:443")
 	if answer.StatusCode != http.StatusOK || <-asked != "10.0.0.1:443" {
 		t.Fatalf("answer %s", answer.Status)
 	}
+
 	go func() { _, _ = io.WriteString(conn, "ping") }()
 	got := make([]byte, 4)
 	if _, err := io.ReadFull(far, got); err != nil || string(got) != "ping" {
 		t.Errorf("got %q: %v", got, err)
 	}
+
 	go func() { _, _ = io.WriteString(far, "pong") }()
 	if _, err := io.ReadFull(conn, got); err != nil || string(got) != "pong" {
 		t.Errorf("got %q back: %v", got, err)
 	}
+
 	e.close() // waits for the handlers
 	if _, err := far.Read(got); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("the connection is still open: %v", err)

@@ -20,6 +20,7 @@ func BuildExternalDNS(ctx context.Context) (program string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	const unoptimized = gobuild.NoDWARFFlag + " -N -l" // the binary runs for only a second
 	cmd := exec.CommandContext(ctx, "go", "install", unoptimized, gobuild.StripFlag, ExternalDNS)
 	cmd.Dir = folder

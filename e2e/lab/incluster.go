@@ -39,6 +39,7 @@ func (l *Lab) LoadSpillway(ctx context.Context, o SpillwayOptions) error {
 	if err != nil {
 		return err
 	}
+
 	version, err := chartVersion()
 	if err != nil {
 		return err
@@ -46,6 +47,7 @@ func (l *Lab) LoadSpillway(ctx context.Context, o SpillwayOptions) error {
 	if err := l.LoadSpillwayd(ctx, o.Binary, version); err != nil {
 		return err
 	}
+
 	l.progress("the image of spillwayd %s is on all real nodes", version)
 	return nil
 }
@@ -59,11 +61,13 @@ func (l *Lab) LoadSpillwayd(ctx context.Context, binary, version string) error {
 	if err != nil {
 		return err
 	}
+
 	archive, err := os.CreateTemp(l.dir, "spillwayd-*.tar")
 	if err != nil {
 		return fmt.Errorf("pack spillwayd: %w", err)
 	}
 	defer os.Remove(archive.Name())
+
 	if err := errors.Join(image.WriteDocker(archive, image.Repository+":"+version, built), archive.Close()); err != nil {
 		return fmt.Errorf("pack spillwayd: %w", err)
 	}
@@ -92,6 +96,7 @@ func PackSpillwayd(ctx context.Context, binary, version, folder string) (archive
 	if folder, err = filepath.Abs(folder); err != nil {
 		return "", fmt.Errorf("pack spillwayd: %w", err)
 	}
+
 	platform := "linux/" + runtime.GOARCH
 	cmd := exec.CommandContext(ctx, "go", "run", "./build/images", "--platforms", platform, "--program", binary,
 		"--version", version, "--out", folder)
@@ -110,6 +115,7 @@ func (l *Lab) installAll(ctx context.Context, o SpillwayOptions) error {
 	if err := l.LoadSpillway(ctx, o); err != nil {
 		return err
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	for _, c := range l.spillwayClusters() {
 		g.Go(func() error {
@@ -120,6 +126,7 @@ func (l *Lab) installAll(ctx context.Context, o SpillwayOptions) error {
 			return nil
 		})
 	}
+
 	return g.Wait()
 }
 
@@ -129,10 +136,12 @@ func (c *Cluster) install(ctx context.Context, o SpillwayOptions) error {
 	if err != nil {
 		return fmt.Errorf("write the values of cluster %s: %w", c.Name(), err)
 	}
+
 	file := c.layout.file("values.yaml")
 	if err := os.WriteFile(file, values, 0o600); err != nil {
 		return fmt.Errorf("write the values of cluster %s: %w", c.Name(), err)
 	}
+
 	args := []string{"install", "--kubeconfig", c.lab.Kubeconfig(), "--context", c.Name(), "--values", file}
 	if o.Agents {
 		args = append(args, "--gateway-nodes", strings.Join(c.lab.real.names(c.index), ","))

@@ -58,10 +58,12 @@ func (c *Cluster) startKarpenter(ctx context.Context) error {
 	if !c.opts.Karpenter {
 		return nil
 	}
+
 	crds, err := karpenterCRDs(ctx)
 	if err != nil {
 		return fmt.Errorf("read Karpenter's CRDs: %w", err)
 	}
+
 	a, err := newApplier(c.Config())
 	if err != nil {
 		return err
@@ -72,8 +74,10 @@ func (c *Cluster) startKarpenter(ctx context.Context) error {
 	if err := a.waitEstablished(ctx); err != nil {
 		return err
 	}
+
 	applyCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+
 	err = poll(applyCtx, 100*time.Millisecond, func(ctx context.Context) (bool, error) { // discovery lags behind the CRDs
 		err := c.Apply(ctx, []byte(defaultNodePool))
 		return err == nil, err
@@ -84,6 +88,7 @@ func (c *Cluster) startKarpenter(ctx context.Context) error {
 	if err := c.startKarpenterProcess(); err != nil {
 		return err
 	}
+
 	err = c.waitFor(ctx, Karpenter, func(ctx context.Context) error {
 		return poll(ctx, 100*time.Millisecond, func(ctx context.Context) (bool, error) {
 			pool, err := a.client.Resource(NodePools()).Get(ctx, "default", metav1.GetOptions{})
@@ -93,6 +98,7 @@ func (c *Cluster) startKarpenter(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("wait for Karpenter in cluster %s: %w", c.Name(), err)
 	}
+
 	c.lab.progress("cluster %s: Karpenter ready", c.Name())
 	return nil
 }
@@ -101,6 +107,7 @@ func (c *Cluster) startKarpenterProcess() error {
 	if err := c.writeUserKubeconfig(Karpenter, subject{name: Karpenter, groups: []string{adminGroup}}); err != nil {
 		return err
 	}
+
 	args := []string{"--disable-leader-election", "--metrics-port=0", "--health-probe-port=0"}
 	if len(c.opts.InstanceTypes) > 0 {
 		path := c.layout.file("instance-types.json")
@@ -120,6 +127,7 @@ func writeInstanceTypes(path string, capacities map[string]corev1.ResourceList) 
 			{Key: corev1.LabelTopologyZone, Operator: corev1.NodeSelectorOpIn, Values: []string{"test-zone-a"}},
 		}}
 	}
+
 	var types []map[string]any
 	for name, capacity := range capacities {
 		price := capacity.Cpu().AsApproximateFloat64()
@@ -128,6 +136,7 @@ func writeInstanceTypes(path string, capacities map[string]corev1.ResourceList) 
 			"offerings": []map[string]any{offering("on-demand", price), offering("spot", price/2)},
 		})
 	}
+
 	data, err := json.Marshal(types)
 	if err != nil {
 		return err
@@ -141,10 +150,12 @@ func karpenterCRDs(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := openCache(ctx, m, io.Discard)
 	if err != nil {
 		return nil, err
 	}
+
 	cmd := exec.CommandContext(ctx, "go", "mod", "download", "-json", karpenterModule)
 	cmd.Dir = c.path("module")
 	cmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=")
@@ -152,14 +163,17 @@ func karpenterCRDs(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("download %s: %w\n%s", karpenterModule, err, out)
 	}
+
 	var source struct{ Dir string }
 	if err := json.Unmarshal(out, &source); err != nil {
 		return nil, err
 	}
+
 	files, err := filepath.Glob(filepath.Join(source.Dir, "*", "apis", "crds", "*.yaml"))
 	if err != nil {
 		return nil, err
 	}
+
 	var documents []byte
 	for _, file := range files {
 		crd, err := os.ReadFile(file)

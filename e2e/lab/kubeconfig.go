@@ -29,6 +29,7 @@ func newKubeconfig(accesses ...access) *api.Config {
 		}
 		c.Contexts[a.name] = &api.Context{Cluster: a.name, AuthInfo: a.name}
 	}
+
 	if len(accesses) > 0 {
 		c.CurrentContext = accesses[0].name
 	}

@@ -62,6 +62,7 @@ func resolveVersion(version string) (string, error) {
 	case patchReleases[parts[1]] != "":
 		return patchReleases[parts[1]], nil
 	}
+
 	minors := slices.Sorted(maps.Keys(patchReleases))
 	return "", invalid("Kubernetes %q: specify a full version such as %s.0, or one of %s", version, parts[1], strings.Join(minors, ", "))
 }
@@ -96,6 +97,7 @@ func (o Options) otherVersions(programs []string) []string {
 			names = append(names, at)
 		}
 	}
+
 	return names
 }
 
@@ -112,6 +114,7 @@ func versionedBinaries(ctx context.Context, progress io.Writer, names []string) 
 		}
 		byVersion[version] = append(byVersion[version], program)
 	}
+
 	for _, version := range slices.Sorted(maps.Keys(byVersion)) {
 		found, err := binariesForVersion(ctx, progress, version, byVersion[version])
 		if err != nil {
@@ -121,6 +124,7 @@ func versionedBinaries(ctx context.Context, progress io.Writer, names []string) 
 			paths[program+"@"+version] = path
 		}
 	}
+
 	return paths, nil
 }
 
@@ -130,6 +134,7 @@ func prebuiltBinary(program, version string) string {
 	if base == "" {
 		return ""
 	}
+
 	minor := version[1:strings.LastIndex(version, ".")]
 	for _, folder := range []string{version[1:], minor} {
 		path := filepath.Join(base, folder, program)
@@ -144,10 +149,12 @@ func binariesForVersion(ctx context.Context, progress io.Writer, version string,
 	if wantsDownload() {
 		return downloadFiles(ctx, progress, release.Kubernetes(version, runtime.GOARCH), programs)
 	}
+
 	m, err := kubernetesModule(ctx, version)
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := openCache(ctx, m, progress)
 	if err != nil {
 		return nil, err
@@ -163,6 +170,7 @@ func kubernetesModule(ctx context.Context, version string) (module, error) {
 		return module{}, err
 	}
 	defer os.RemoveAll(work)
+
 	out, err := goCommand(ctx, work, "mod", "download", "-json", "k8s.io/kubernetes@"+version)
 	var source struct{ Dir, Error string }
 	json.Unmarshal(out, &source)
@@ -172,6 +180,7 @@ func kubernetesModule(ctx context.Context, version string) (module, error) {
 	if err != nil {
 		return module{}, fmt.Errorf("get its source: %w", err)
 	}
+
 	files := map[string][]byte{}
 	for _, name := range []string{"go.mod", "go.sum"} {
 		if files[name], err = os.ReadFile(filepath.Join(source.Dir, name)); err != nil {
@@ -181,27 +190,32 @@ func kubernetesModule(ctx context.Context, version string) (module, error) {
 			return module{}, err
 		}
 	}
+
 	if out, err = goCommand(ctx, work, "mod", "edit", "-json"); err != nil {
 		return module{}, err
 	}
+
 	var modFile struct {
 		Replace []struct{ Old, New struct{ Path string } }
 	}
 	if err := json.Unmarshal(out, &modFile); err != nil {
 		return module{}, fmt.Errorf("read its go.mod: %w", err)
 	}
+
 	edit := []string{"mod", "edit", "-module=github.com/spillway-dev/spillway/e2e/lab/kubernetes", "-require=k8s.io/kubernetes@" + version}
 	for _, r := range modFile.Replace {
 		if strings.HasPrefix(r.New.Path, "./staging/") {
 			edit = append(edit, "-replace="+r.Old.Path+"="+r.Old.Path+"@v0"+strings.TrimPrefix(version, "v1"))
 		}
 	}
+
 	if _, err := goCommand(ctx, work, edit...); err != nil {
 		return module{}, err
 	}
 	if files["go.mod"], err = os.ReadFile(filepath.Join(work, "go.mod")); err != nil {
 		return module{}, err
 	}
+
 	return module{folder: "kubernetes " + version, files: files,
 		groups: []buildGroup{controlPlane(version), kubernetesNode(version)}, incompleteSum: true}, nil
 }

@@ -23,6 +23,7 @@ func TestResolveVersion(t *testing.T) {
 			}
 		})
 	}
+
 	for version, want := range map[string]string{"34": "such as 1.34", "1.34.2-rc.0": "such as 1.34",
 		"latest": "such as 1.34", "1.3": "specify a full version such as 1.3.0"} {
 		t.Run(version, func(t *testing.T) {
@@ -40,10 +41,12 @@ func TestVersionFor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, c := range o.Clusters {
 		got = append(got, c.Kubernetes)
 	}
+
 	if want := []string{patchReleases["1.34"], "", patchReleases["1.33"], ""}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -57,6 +60,7 @@ func TestOtherVersions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{"kube-apiserver@v1.34.2", "kube-apiserver@v1.33.13", "kube-controller-manager@v1.34.2",
 		"kube-controller-manager@v1.33.13",
 		"kube-scheduler@v1.34.2", "kube-scheduler@v1.33.13", "kubelet@v1.33.13", "kube-proxy@v1.33.13"}
@@ -84,12 +88,14 @@ func TestPrebuiltBinary(t *testing.T) {
 			want[program] = path // the full version takes precedence
 		}
 	}
+
 	t.Setenv(kubernetesEnv, base)
 	for program, path := range want {
 		if got := prebuiltBinary(program, "v1.34.4"); got != path {
 			t.Errorf("%s is %q, want %q", program, got, path)
 		}
 	}
+
 	if got := prebuiltBinary("kube-scheduler", "v1.34.4"); got != "" {
 		t.Errorf("found %s, which does not exist", got)
 	}

@@ -46,6 +46,7 @@ func (l layout) writeKwokConfig() error {
 	if err != nil {
 		return fmt.Errorf("read the stages for kwok: %w", err)
 	}
+
 	for _, e := range entries {
 		data, err := stages.ReadFile("stages/" + e.Name())
 		if err != nil {
@@ -54,5 +55,6 @@ func (l layout) writeKwokConfig() error {
 		b.WriteString("---\n")
 		b.Write(data)
 	}
+
 	return os.WriteFile(l.file("kwok.yaml"), b.Bytes(), 0o600)
 }

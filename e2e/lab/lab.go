@@ -53,24 +53,29 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 	if err := Sweep(ctx); err != nil {
 		fmt.Fprintf(o.Progress, "failed to remove an orphaned lab: %v\n", err)
 	}
+
 	binaries, err := Binaries(ctx, o.Progress, neededBinaries(o)...)
 	if err != nil {
 		return nil, err
 	}
+
 	others, err := versionedBinaries(ctx, o.Progress, o.otherVersions(versionedPrograms()))
 	if err != nil {
 		return nil, err
 	}
+
 	maps.Copy(binaries, others)
 	real, err := prepareReal(ctx, o, binaries)
 	if err != nil {
 		return nil, err
 	}
+
 	l := &Lab{opts: o, dir: Dir(o.Name), startedAt: time.Now(), binaries: binaries, real: real, out: o.Progress}
 	l.state = State{Name: o.Name, Owner: currentProcess(), Serve: o.Serve, Created: time.Now().UTC()}
 	if l.lock, err = createStateDir(l.state); err != nil {
 		return nil, err
 	}
+
 	if err := l.up(ctx); err != nil {
 		if ctx.Err() != nil {
 			// any other error is a result of the cancellation
@@ -96,6 +101,7 @@ func neededBinaries(o Options) []string {
 	if o.wantsStorage() {
 		names = append(names, CSIProvisioner, CSIResizer)
 	}
+
 	if o.wantsMetrics() {
 		names = append(names, MetricsServer)
 	}
@@ -106,6 +112,7 @@ func (l *Lab) up(ctx context.Context) error {
 	if err := l.real.reserve(ctx); err != nil {
 		return err
 	}
+
 	for i := range l.opts.Clusters {
 		c, err := newCluster(ctx, l, i, l.real.apiAddress(i))
 		l.clusters = append(l.clusters, c) // even if incomplete, so that Down closes it
@@ -113,22 +120,27 @@ func (l *Lab) up(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := l.recordClusters(); err != nil {
 		return err
 	}
+
 	g, gctx := errgroup.WithContext(ctx)
 	for _, c := range l.clusters {
 		g.Go(func() error { return c.up(gctx) })
 	}
+
 	g.Go(func() error { return l.real.start(gctx, l) })
 	if err := g.Wait(); err != nil {
 		return err
 	}
+
 	for _, c := range l.clusters {
 		if err := c.waitForStorage(ctx); err != nil {
 			return err
 		}
 	}
+
 	l.progress("lab %s: ready after %.1f s", l.Name(), time.Since(l.startedAt).Seconds())
 	return l.updateState(func(s *State) { s.Ready = true })
 }
@@ -145,6 +157,7 @@ func (l *Lab) recordClusters() error {
 			Simulated: c.opts.simulatedCount(), Real: c.opts.Real, Network: c.opts.Network, Kubernetes: c.opts.version(),
 		})
 	}
+
 	if err := writeKubeconfig(l.Kubeconfig(), accesses...); err != nil {
 		return err
 	}
@@ -180,12 +193,15 @@ func (l *Lab) Start(ctx context.Context, spec Process) (*Proc, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.Name, err)
 	}
+
 	p, err := l.startProcess(spec)
 	if err != nil {
 		return nil, err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.procs = append(l.procs, p)
 	return p, nil
 }

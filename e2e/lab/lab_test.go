@@ -32,11 +32,13 @@ func TestLab(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts two clusters")
 	}
+
 	begun := time.Now()
 	l, err := Up(t.Context(), Options{Audit: true, Clusters: DefaultClusters(3), Progress: logWriter{t}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Logf("up in %s", time.Since(begun).Round(time.Millisecond))
 	t.Cleanup(func() {
 		begun := time.Now()
@@ -46,6 +48,7 @@ func TestLab(t *testing.T) {
 		t.Logf("down in %s", time.Since(begun).Round(time.Millisecond))
 		assertGone(t, l.Name())
 	})
+
 	s := &scenario{T: t, lab: l, east: l.Cluster("east")}
 	for _, step := range []struct {
 		name string
@@ -179,12 +182,14 @@ func (s *scenario) otherNodesAreLeftAlone() {
 	_, err := client.CoreV1().Nodes().Create(s.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "virtual"}},
 		metav1.CreateOptions{})
 	s.must(err)
+
 	for name, node := range map[string]string{"foreign": "virtual", "ours": "east-node-1"} {
 		p := pod(name, nil)
 		p.Spec.NodeName = node
 		_, err := client.CoreV1().Pods("default").Create(s.Context(), p, metav1.CreateOptions{})
 		s.must(err)
 	}
+
 	s.eventually("pod on a simulated node Running", func(ctx context.Context) (bool, error) {
 		p, err := client.CoreV1().Pods("default").Get(ctx, "ours", metav1.GetOptions{})
 		return err == nil && p.Status.Phase == corev1.PodRunning, err
@@ -194,6 +199,7 @@ func (s *scenario) otherNodesAreLeftAlone() {
 	if p.Status.Phase != corev1.PodPending || p.Status.PodIP != "" {
 		s.Errorf("pod on the other node: %s %q, want it untouched", p.Status.Phase, p.Status.PodIP)
 	}
+
 	n, err := client.CoreV1().Nodes().Get(s.Context(), "virtual", metav1.GetOptions{})
 	s.must(err)
 	if isNodeReady(n) || n.Status.Phase != "" {
@@ -207,15 +213,18 @@ func (s *scenario) requests() {
 	s.must(err)
 	config := s.east.ProxiedConfig()
 	config.UserAgent = "counted/v1 (test)"
+
 	maps := s.client(config).CoreV1().ConfigMaps("default")
 	for _, name := range []string{"a", "b"} {
 		_, err := maps.Create(s.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
 		s.must(err)
 	}
+
 	_, err = maps.Get(s.Context(), "none", metav1.GetOptions{})
 	if !apierrors.IsNotFound(err) {
 		s.Fatal(err)
 	}
+
 	after, err := s.east.Requests(s.Context())
 	s.must(err)
 	want := map[RequestKey]int64{
@@ -228,9 +237,11 @@ func (s *scenario) requests() {
 		}
 		delete(want, r.RequestKey)
 	}
+
 	if len(want) > 0 {
 		s.Errorf("not counted: %+v", want)
 	}
+
 	watches, err := s.east.Watches(s.Context())
 	s.must(err)
 	if len(watches) == 0 {
@@ -262,6 +273,7 @@ func (s *scenario) links() {
 		_, err := client.Get(ctx, "default", metav1.GetOptions{})
 		return time.Since(begun), err
 	}
+
 	_, err := get(time.Minute)
 	s.must(err)
 	s.must(s.east.Link().Slow(200 * time.Millisecond))
@@ -269,6 +281,7 @@ func (s *scenario) links() {
 	if took, err := get(time.Minute); err != nil || took < 200*time.Millisecond {
 		s.Errorf("slow link: %s, %v", took, err)
 	}
+
 	for _, mode := range []CutMode{Refuse, Blackhole} {
 		s.must(s.east.Link().Cut(mode))
 		if took, err := get(3 * time.Second); err == nil {
@@ -310,10 +323,12 @@ func (s *scenario) killAndRestart() {
 		if now := s.east.Component(name).PID(); now == old {
 			s.Errorf("%s: the same process %d as before", name, now)
 		}
+
 		_, err := client.CoreV1().Namespaces().Get(s.Context(), "default", metav1.GetOptions{})
 		s.must(err)
 		s.Logf("%s again after %s", name, time.Since(begun).Round(time.Millisecond))
 	}
+
 	s.must(s.east.Kill(s.Context(), "east-node-2"))
 	s.must(s.east.Restart(s.Context(), "east-node-2"))
 	if err := s.east.Kill(s.Context(), "nonesuch"); err == nil || !strings.Contains(err.Error(), "east-node-3") {
@@ -329,6 +344,7 @@ func (s *scenario) process() {
 	if p.PID() == old || !p.Running() {
 		s.Errorf("restart: process %d, was %d, running %v", p.PID(), old, p.Running())
 	}
+
 	u, err := s.east.Component(APIServer).Usage()
 	s.must(err)
 	if u.RSS <= 0 || u.PeakRSS < u.RSS || u.CPU <= 0 {

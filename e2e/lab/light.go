@@ -30,16 +30,19 @@ func (l *Lab) AddLightClusters(ctx context.Context, names []string, nodes NodeGr
 	if err != nil {
 		return nil, err
 	}
+
 	first := len(l.clusters)
 	if first+len(names) > maxClusters {
 		return nil, invalid("%d clusters: at most %d", first+len(names), maxClusters)
 	}
+
 	for _, name := range names {
 		index := len(l.clusters)
 		o, err := ClusterOptions{Name: name, Simulated: []NodeGroup{nodes}, light: true}.withDefaults(index)
 		if err != nil {
 			return nil, err
 		}
+
 		l.opts.Clusters = append(l.opts.Clusters, o)
 		c, err := newCluster(ctx, l, index, l.real.apiAddress(0))
 		l.clusters = append(l.clusters, c) // even if incomplete, so that Down closes it
@@ -47,9 +50,11 @@ func (l *Lab) AddLightClusters(ctx context.Context, names []string, nodes NodeGr
 			return nil, err
 		}
 	}
+
 	if err := l.recordClusters(); err != nil {
 		return nil, err
 	}
+
 	added := slices.Clone(l.clusters[first:])
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(3) // with more, none would start within startTimeout
@@ -64,6 +69,7 @@ func (l *Lab) AddLightClusters(ctx context.Context, names []string, nodes NodeGr
 			return nil
 		})
 	}
+
 	return added, g.Wait()
 }
 

@@ -48,10 +48,12 @@ func newLink(ctx context.Context, address, target string) (*Link, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	l := &Link{port: p, target: target, conns: map[*linkConn]struct{}{}, open: make(chan struct{})}
 	close(l.open)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if err := l.listenLocked(ctx); err != nil {
 		p.Close()
 		return nil, err
@@ -73,8 +75,10 @@ func (l *Link) Cut(mode CutMode) error {
 		_, err := l.callOwner(linkRequest{Cut: mode})
 		return err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	switch mode {
 	case Refuse:
 		if l.ln != nil {
@@ -95,6 +99,7 @@ func (l *Link) Cut(mode CutMode) error {
 	default:
 		return fmt.Errorf("unknown cut mode %q: use %q or %q", mode, Refuse, Blackhole)
 	}
+
 	l.cut = mode
 	return nil
 }
@@ -109,8 +114,10 @@ func (l *Link) Slow(rtt time.Duration) error {
 		_, err := l.callOwner(linkRequest{RTT: &rtt})
 		return err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.oneWay = rtt / 2
 	return nil
 }
@@ -157,10 +164,12 @@ func (l *Link) listenLocked(ctx context.Context) error {
 	if l.ln != nil || l.closed {
 		return nil
 	}
+
 	ln, err := l.port.listen(ctx)
 	if err != nil {
 		return fmt.Errorf("listen on %s: %w", l.Addr(), err)
 	}
+
 	l.ln = ln
 	l.wg.Add(1)
 	go l.accept(ln)
@@ -174,11 +183,13 @@ func (l *Link) accept(ln net.Listener) {
 		if err != nil {
 			return // closed
 		}
+
 		c := &linkConn{link: l, client: client, done: make(chan struct{})}
 		if !l.add(ln, c) {
 			_ = client.Close()
 			return
 		}
+
 		go func() {
 			defer l.wg.Done()
 			c.run()
@@ -218,9 +229,11 @@ func (l *Link) waitUnblocked(done <-chan struct{}) bool {
 		open := l.open
 		blocked := l.cut == Blackhole
 		l.mu.Unlock()
+
 		if !blocked {
 			return true
 		}
+
 		select {
 		case <-open:
 		case <-done:
@@ -237,10 +250,12 @@ func (l *Link) close() {
 		_ = l.ln.Close()
 		l.ln = nil
 	}
+
 	for c := range l.conns {
 		c.close()
 	}
 	l.mu.Unlock()
+
 	l.wg.Wait()
 	l.port.Close()
 }

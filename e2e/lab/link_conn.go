@@ -37,6 +37,7 @@ func (c *linkConn) run() {
 	if !c.wait(2*c.link.delay()) || !c.link.waitUnblocked(c.done) || !c.dial() {
 		return
 	}
+
 	var wg sync.WaitGroup
 	wg.Add(2)
 	go func() {
@@ -55,8 +56,10 @@ func (c *linkConn) dial() bool {
 	if err != nil {
 		return false
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	select {
 	case <-c.done:
 		_ = server.Close()
@@ -71,8 +74,10 @@ func (c *linkConn) wait(d time.Duration) bool {
 	if d <= 0 {
 		return true
 	}
+
 	t := time.NewTimer(d)
 	defer t.Stop()
+
 	select {
 	case <-t.C:
 		return true

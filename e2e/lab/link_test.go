@@ -21,6 +21,7 @@ func echo(t *testing.T) *Link {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = ln.Close() })
+
 	go func() {
 		for {
 			c, err := ln.Accept()
@@ -33,6 +34,7 @@ func echo(t *testing.T) *Link {
 			}()
 		}
 	}()
+
 	l, err := newLink(context.Background(), "127.0.0.1", ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -80,6 +82,7 @@ func TestLink_Slow(t *testing.T) {
 	if took, err := roundTrip(dial(t, l), roundTripTimeout); err != nil || took < 200*time.Millisecond {
 		t.Errorf("a new connection on a slow link, first trip: %s, %v", took, err)
 	}
+
 	if err := errors.Join(l.Slow(time.Hour), l.Restore()); err != nil { // a remaining delay would exceed the timeout
 		t.Fatal(err)
 	}
@@ -98,6 +101,7 @@ func TestLink_SlowDoesNotLimitBandwidth(t *testing.T) {
 	if err := l.Slow(500 * time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
+
 	c := dial(t, l)
 	sent := bytes.Repeat([]byte("0123456789abcdef"), 2<<20) // 32 MiB
 	_ = c.SetDeadline(time.Now().Add(roundTripTimeout))
@@ -105,6 +109,7 @@ func TestLink_SlowDoesNotLimitBandwidth(t *testing.T) {
 		_, _ = c.Write(sent)
 		_ = c.(*net.TCPConn).CloseWrite()
 	}()
+
 	got, err := io.ReadAll(c)
 	if err != nil || !bytes.Equal(got, sent) {
 		t.Fatalf("got %d of %d bytes, equal %v: %v", len(got), len(sent), bytes.Equal(got, sent), err)
@@ -126,6 +131,7 @@ func TestLink_Refuse(t *testing.T) {
 	if _, err := net.Dial("tcp", l.Addr()); err == nil {
 		t.Error("a new connection was accepted")
 	}
+
 	if got := l.State().Cut; got != Refuse {
 		t.Errorf("state: %q", got)
 	}
@@ -146,6 +152,7 @@ func TestLink_Blackhole(t *testing.T) {
 	if err := l.Cut(Blackhole); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, conn := range map[string]net.Conn{"open": c, "new": dial(t, l)} {
 		t.Run(name, func(t *testing.T) {
 			if _, err := roundTrip(conn, 100*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -153,9 +160,11 @@ func TestLink_Blackhole(t *testing.T) {
 			}
 		})
 	}
+
 	if err := l.Restore(); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = c.SetDeadline(time.Now().Add(roundTripTimeout))
 	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
 		t.Errorf("data sent during the blackhole: %v, want it delivered after Restore", err)
@@ -173,6 +182,7 @@ func TestLink_CutChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	c := dial(t, l)
 	if err := l.Restore(); err != nil {
 		t.Fatal(err)

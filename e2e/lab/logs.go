@@ -38,6 +38,7 @@ func copyFiles(from, to string) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
+
 		return err
 	})
 }

@@ -32,10 +32,12 @@ func TestCopyLogs(t *testing.T) {
 	for from := range copies {
 		writeLabFile(t, from, from)
 	}
+
 	dir := t.TempDir()
 	if err := CopyLogs("logs", dir); err != nil {
 		t.Fatal(err)
 	}
+
 	for from, to := range copies {
 		if got, err := os.ReadFile(filepath.Join(dir, to)); err != nil || string(got) != from {
 			t.Errorf("%s has %q, %v", to, got, err)
@@ -51,6 +53,7 @@ func TestStuckLeaders_InPods(t *testing.T) {
 	if err := l.stuckLeaders(nil); err != nil {
 		t.Error(err)
 	}
+
 	writeLabFile(t, "real/node-b/log/"+controllerPodLog,
 		prefix+`{"goroutines":"goroutine profile: total 1\nblocked.go:7"}`+"\n"+prefix+"spillwayd: "+leader.ErrStuck.Error()+"\n")
 	if err := l.stuckLeaders(nil); !errors.Is(err, leader.ErrStuck) || !strings.Contains(err.Error(), "\nblocked.go:7") {

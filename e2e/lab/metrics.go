@@ -122,13 +122,16 @@ func (c *Cluster) startMetrics(ctx context.Context) error {
 	if !c.opts.Metrics {
 		return nil
 	}
+
 	a, err := newApplier(c.Config())
 	if err != nil {
 		return err
 	}
+
 	// kube-system and its roles are created shortly after /readyz succeeds.
 	applyCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+
 	err = poll(applyCtx, 50*time.Millisecond, func(ctx context.Context) (bool, error) {
 		err := a.apply(ctx, []byte(c.layout.metricsObjects(c.ca.certPEM)))
 		return err == nil, err
@@ -136,6 +139,7 @@ func (c *Cluster) startMetrics(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("install metrics-server: %w", err)
 	}
+
 	as, err := c.tokenAccess(ctx, metav1.NamespaceSystem, MetricsServer)
 	if err != nil {
 		return err
@@ -149,6 +153,7 @@ func (c *Cluster) startMetrics(ctx context.Context) error {
 	if err := c.waitFor(ctx, MetricsServer, func(ctx context.Context) error { return waitForMetricsAPI(ctx, a.client) }); err != nil {
 		return err
 	}
+
 	c.lab.progress("cluster %s: metrics-server ready", c.Name())
 	return nil
 }

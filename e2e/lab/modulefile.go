@@ -18,10 +18,12 @@ func ModuleFile(ctx context.Context, moduleVersion, file string) ([]byte, error)
 		return nil, err
 	}
 	defer os.RemoveAll(work)
+
 	out, err := goCommand(ctx, work, "mod", "download", "-json", moduleVersion)
 	if err != nil {
 		return nil, fmt.Errorf("download %s: %w\n%s", moduleVersion, err, out)
 	}
+
 	var source struct{ Dir string }
 	if err := json.Unmarshal(out, &source); err != nil {
 		return nil, fmt.Errorf("download %s: %w", moduleVersion, err)

@@ -59,6 +59,7 @@ func simulatedNodes(index int, o ClusterOptions) []*corev1.Node {
 			nodes = append(nodes, n)
 		}
 	}
+
 	return nodes
 }
 
@@ -81,9 +82,11 @@ func simulatedNode(name, version string, g NodeGroup) *corev1.Node {
 		corev1.LabelOSStable:   "linux",
 		corev1.LabelArchStable: runtime.GOARCH,
 	}
+
 	for k, v := range g.Labels {
 		labels[k] = v
 	}
+
 	return &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels},
 		Spec:       corev1.NodeSpec{Taints: g.Taints},
@@ -109,6 +112,7 @@ func createNodes(ctx context.Context, client kubernetes.Interface, nodes []*core
 			return nil
 		})
 	}
+
 	return g.Wait()
 }
 
@@ -122,6 +126,7 @@ func waitUsable(ctx context.Context, client kubernetes.Interface, count int) err
 	if err != nil {
 		return fmt.Errorf("wait for the cluster's own controllers: %w", err)
 	}
+
 	err = poll(ctx, 100*time.Millisecond, func(ctx context.Context) (bool, error) {
 		list, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{ResourceVersion: "0", LabelSelector: simulatedLabel})
 		if err != nil {
@@ -135,6 +140,7 @@ func waitUsable(ctx context.Context, client kubernetes.Interface, count int) err
 	if err != nil {
 		return fmt.Errorf("wait for the nodes: %w", err)
 	}
+
 	return nil
 }
 
@@ -148,6 +154,7 @@ func checkNamespacesInitialized(ctx context.Context, client kubernetes.Interface
 	if len(namespaces.Items) < 4 {
 		return fmt.Errorf("%d of the four system namespaces exist", len(namespaces.Items))
 	}
+
 	for _, ns := range namespaces.Items {
 		if _, err := client.CoreV1().ServiceAccounts(ns.Name).Get(ctx, "default", metav1.GetOptions{}); err != nil {
 			return err
@@ -156,6 +163,7 @@ func checkNamespacesInitialized(ctx context.Context, client kubernetes.Interface
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -206,6 +214,7 @@ func poll(ctx context.Context, interval time.Duration, f func(context.Context) (
 		if err != nil && ctx.Err() == nil {
 			last = err
 		}
+
 		select {
 		case <-ctx.Done():
 			if last == nil {

@@ -138,9 +138,11 @@ func (o Options) withDefaults() (Options, error) {
 	if len(o.Clusters) > maxClusters {
 		return o, invalid("%d clusters: at most %d", len(o.Clusters), maxClusters)
 	}
+
 	if o.Progress == nil {
 		o.Progress = io.Discard
 	}
+
 	clusters := make([]ClusterOptions, len(o.Clusters))
 	seen := map[string]bool{}
 	for i, c := range o.Clusters {
@@ -154,9 +156,11 @@ func (o Options) withDefaults() (Options, error) {
 		if o.InCluster && c.Real == 0 {
 			return o, invalid("cluster %s has no real node to run Spillway on", c.Name)
 		}
+
 		seen[c.Name] = true
 		clusters[i] = c
 	}
+
 	o.Clusters = clusters
 	return o, nil
 }
@@ -168,6 +172,7 @@ func (c ClusterOptions) withDefaults(i int) (ClusterOptions, error) {
 	if !validName.MatchString(c.Name) {
 		return c, invalid("cluster name %q: use at most 20 of a-z, 0-9 and '-'", c.Name)
 	}
+
 	var err error
 	if c.Kubernetes, err = versionFor(c.Kubernetes, i); err != nil {
 		return c, err
@@ -178,14 +183,17 @@ func (c ClusterOptions) withDefaults(i int) (ClusterOptions, error) {
 	if c.ServiceCIDR == "" {
 		c.ServiceCIDR = fmt.Sprintf("10.%d.0.0/16", 200+i)
 	}
+
 	for _, cidr := range []string{c.PodCIDR, c.ServiceCIDR} {
 		if p, err := netip.ParsePrefix(cidr); err != nil || !p.Addr().Is4() || p != p.Masked() {
 			return c, invalid("cluster %s: %q is not an IPv4 CIDR such as 10.100.0.0/16", c.Name, cidr)
 		}
 	}
+
 	if c.Real < 0 {
 		return c, invalid("cluster %s: %d real nodes", c.Name, c.Real)
 	}
+
 	c.Network = cmp.Or(c.Network, realnode.Bridge)
 	if !slices.Contains(realnode.Networks(), c.Network) {
 		return c, invalid("cluster %s: there is no network %q, only %v", c.Name, c.Network, realnode.Networks())
@@ -193,6 +201,7 @@ func (c ClusterOptions) withDefaults(i int) (ClusterOptions, error) {
 	if c.Network != realnode.Bridge && c.Real == 0 {
 		return c, invalid("cluster %s: network %s needs real nodes", c.Name, c.Network)
 	}
+
 	c.KubeProxy = cmp.Or(c.KubeProxy, realnode.IPTables)
 	if !slices.Contains(realnode.ProxyModes(), c.KubeProxy) {
 		return c, invalid("cluster %s: unknown kube-proxy mode %q: use one of %v", c.Name, c.KubeProxy, realnode.ProxyModes())
@@ -203,6 +212,7 @@ func (c ClusterOptions) withDefaults(i int) (ClusterOptions, error) {
 	if c.Storage && c.Real == 0 {
 		return c, invalid("cluster %s: the CSI driver needs real nodes", c.Name)
 	}
+
 	groups := make([]NodeGroup, len(c.Simulated))
 	for g, group := range c.Simulated {
 		if group.Count < 0 {
@@ -210,6 +220,7 @@ func (c ClusterOptions) withDefaults(i int) (ClusterOptions, error) {
 		}
 		groups[g] = group.withDefaults(c.Name, g)
 	}
+
 	c.Simulated = groups
 	return c, nil
 }
@@ -221,14 +232,17 @@ func (g NodeGroup) withDefaults(cluster string, i int) NodeGroup {
 			g.Prefix = fmt.Sprintf("%s%d", g.Prefix, i+1)
 		}
 	}
+
 	capacity := corev1.ResourceList{
 		corev1.ResourceCPU:    resource.MustParse("32"),
 		corev1.ResourceMemory: resource.MustParse("128Gi"),
 		corev1.ResourcePods:   resource.MustParse("250"),
 	}
+
 	for k, v := range g.Capacity {
 		capacity[k] = v
 	}
+
 	g.Capacity = capacity
 	return g
 }

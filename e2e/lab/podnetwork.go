@@ -38,6 +38,7 @@ func networkCRD(n realnode.Network) string {
 		}
 		return fmt.Sprintf(crdTemplate, group, version, plural, name, singular)
 	}
+
 	switch n {
 	case realnode.Blocks:
 		return kind("crd.projectcalico.org", "v1", "BlockAffinity")
@@ -60,6 +61,7 @@ func networkObjects(c realnode.ClusterPlan) string {
 			all.WriteString(ciliumNode(n))
 		}
 	}
+
 	return all.String()
 }
 
@@ -78,6 +80,7 @@ func ciliumNode(n realnode.NodePlan) string {
 	for _, p := range n.Pods {
 		cidrs = append(cidrs, p.String())
 	}
+
 	return fmt.Sprintf(`---
 apiVersion: cilium.io/v2
 kind: CiliumNode
@@ -94,6 +97,7 @@ func (c *Cluster) publishNetwork(ctx context.Context) error {
 	if kind == "" {
 		return nil
 	}
+
 	a, err := newApplier(c.Config())
 	if err != nil {
 		return err
@@ -101,8 +105,10 @@ func (c *Cluster) publishNetwork(ctx context.Context) error {
 	if err := a.apply(ctx, []byte(kind)); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
+
 	return poll(ctx, 50*time.Millisecond, func(ctx context.Context) (bool, error) {
 		a.mapper.Reset() // discovery lags behind the CRD
 		err := a.apply(ctx, []byte(networkObjects(c.lab.real.plan.Clusters[c.index])))
@@ -122,6 +128,7 @@ func (c *Cluster) AddBlock(ctx context.Context, node string) (netip.Prefix, erro
 	if !c.isReal(node) {
 		return netip.Prefix{}, invalid("cluster %s has no real node %q", c.Name(), node)
 	}
+
 	block, err := c.lab.RealNodes().AddBlock(ctx, node, func(block netip.Prefix) error {
 		return c.Apply(ctx, []byte(blockObject(node, block)))
 	})

@@ -38,11 +38,13 @@ func (p *port) bind() error {
 	if err := unix.SetsockoptInt(p.fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {
 		return err
 	}
+
 	addr := &unix.SockaddrInet4{}
 	copy(addr.Addr[:], net.ParseIP(p.ip).To4())
 	if err := unix.Bind(p.fd, addr); err != nil {
 		return err
 	}
+
 	got, err := unix.Getsockname(p.fd)
 	if err != nil {
 		return err

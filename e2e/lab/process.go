@@ -82,6 +82,7 @@ func cleanEnv(env []string) []string {
 			kept = append(kept, kv)
 		}
 	}
+
 	return kept
 }
 
@@ -95,11 +96,13 @@ func (p *Proc) startLocked() error {
 	if p.run != nil && !p.run.hasExited() {
 		return nil
 	}
+
 	logFile, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("open the log of %s: %w", p.spec.Name, err)
 	}
 	defer logFile.Close()
+
 	cmd := exec.Command(p.spec.Path, p.spec.Args...)
 	cmd.Env = p.spec.Env
 	cmd.Dir = p.spec.Dir
@@ -109,6 +112,7 @@ func (p *Proc) startLocked() error {
 	if err := p.spec.start(cmd); err != nil {
 		return fmt.Errorf("start %s: %w", p.spec.Name, err)
 	}
+
 	r := &run{cmd: cmd, done: make(chan struct{}), process: ProcessState{Name: p.spec.Name, PID: cmd.Process.Pid}}
 	r.process.Start, _ = startTime(r.process.PID)
 	p.run = r
@@ -117,6 +121,7 @@ func (p *Proc) startLocked() error {
 		close(r.done)
 		p.restartIfStuck(r)
 	}()
+
 	if p.onStart != nil {
 		p.onStart(p)
 	}
@@ -128,13 +133,16 @@ func (p *Proc) startLocked() error {
 func (p *Proc) restartIfStuck(r *run) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.run != r || r.stopped {
 		return
 	}
+
 	err := stuckLeader(p.log)
 	if err == nil {
 		return
 	}
+
 	p.stuck = errors.Join(p.stuck, err)
 	fmt.Fprintf(os.Stderr, "restarting %s, which could not stop after losing its Lease; see %s\n", p.spec.Name, p.log)
 	if err := p.startLocked(); err != nil {
@@ -159,9 +167,11 @@ func (p Process) start(cmd *exec.Cmd) error {
 		}
 		return err
 	}
+
 	if !p.tuned {
 		return cmd.Start()
 	}
+
 	cmd.Env = slices.Concat(cmd.Env, tuning.Env())
 	err := tuning.WithTimerSlack(cmd.Start)
 	if err == nil && p.prioritized {
@@ -220,8 +230,10 @@ func (p *Proc) Stop(ctx context.Context) error {
 	if err := r.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("stop %s: %w", p.spec.Name, err)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, stopGracePeriod)
 	defer cancel()
+
 	select {
 	case <-r.done:
 		return nil
@@ -249,6 +261,7 @@ func (p *Proc) Usage() (Usage, error) {
 	if r.cmd == nil {
 		return Usage{}, fmt.Errorf("%s has exited: its usage is available only to the process that started it", p.spec.Name)
 	}
+
 	<-r.done // the process may have just exited
 	state := r.cmd.ProcessState
 	u := Usage{CPU: state.UserTime() + state.SystemTime()}
@@ -271,9 +284,11 @@ func tail(path string, n int) string {
 		return err.Error()
 	}
 	defer f.Close()
+
 	if info, err := f.Stat(); err == nil && info.Size() > 16<<10 {
 		_, _ = f.Seek(-16<<10, io.SeekEnd)
 	}
+
 	data, _ := io.ReadAll(f)
 	lines := bytes.Split(bytes.TrimSpace(data), []byte("\n"))
 	return string(bytes.Join(lines[max(0, len(lines)-n):], []byte("\n")))

@@ -20,6 +20,7 @@ func startFailingOnce(t *testing.T, message string) (*Proc, <-chan *run) {
 	if err := os.Mkdir(filepath.Join(dir, "log"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	runs := make(chan *run, 2)
 	p, err := startProcess(dir, t.Name(), Process{
 		Name: "controller", Path: "/bin/sh",
@@ -41,17 +42,21 @@ func TestProc_RestartedAfterLostLease(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the process was not restarted")
 	}
+
 	if !p.Running() {
 		t.Fatal("the second run has exited")
 	}
+
 	l := &Lab{opts: Options{Name: "no-such-lab"}, attached: true, procs: []*Proc{p}}
 	if err := l.Down(t.Context()); !errors.Is(err, leader.ErrStuck) {
 		t.Errorf("Down returned %v, want the stuck leader", err)
 	}
+
 	// The log still ends with the message of the first run.
 	if err := p.Kill(); err != nil {
 		t.Fatal(err)
 	}
+
 	p.restartIfStuck(second)
 	if p.Running() {
 		t.Error("a killed process was restarted")

@@ -53,6 +53,7 @@ func markedProcesses(name string) ([]ProcessState, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	mark := []byte(markEnv + "=" + name)
 	var found []ProcessState
 	for _, dir := range dirs {
@@ -60,13 +61,16 @@ func markedProcesses(name string) ([]ProcessState, error) {
 		if err != nil || pid == os.Getpid() || !isOwnProcess(dir) || !hasMark(dir, mark) {
 			continue
 		}
+
 		start, err := startTime(pid)
 		if err != nil {
 			continue
 		}
+
 		comm, _ := os.ReadFile(filepath.Join(dir, "comm"))
 		found = append(found, ProcessState{Name: strings.TrimSpace(string(comm)), PID: pid, Start: start})
 	}
+
 	return found, nil
 }
 
@@ -104,12 +108,14 @@ func readUsage(pid int) (Usage, error) {
 	if err != nil {
 		return Usage{}, err
 	}
+
 	user, err1 := strconv.ParseInt(fields[11], 10, 64)
 	system, err2 := strconv.ParseInt(fields[12], 10, 64)
 	status, err3 := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return Usage{}, err
 	}
+
 	return Usage{
 		CPU:     time.Duration(user+system) * time.Second / clockTicks,
 		RSS:     statusBytes(status, "VmRSS:"),
@@ -129,5 +135,6 @@ func statusBytes(status []byte, key string) int64 {
 			return kib << 10
 		}
 	}
+
 	return 0
 }

@@ -17,6 +17,7 @@ func (l layout) profilingArgs() []string {
 	if l.profiles == nil {
 		return []string{"--secure-port=0", "--profiling=false"}
 	}
+
 	return []string{
 		"--bind-address=" + l.profiles.ip,
 		fmt.Sprintf("--secure-port=%d", l.profiles.number),
@@ -39,6 +40,7 @@ func (c *Cluster) CPUProfile(ctx context.Context, component string, duration tim
 	case component != APIServer:
 		return nil, invalid("%s serves no profiles: use %s or %s", component, APIServer, ControllerManager)
 	}
+
 	client := discovery.NewDiscoveryClientForConfigOrDie(config).RESTClient() // the lab generated the config, so it is valid
 	profile, err := client.Get().AbsPath("/debug/pprof/profile").Param("seconds", strconv.Itoa(int(duration.Seconds()))).DoRaw(ctx)
 	if err != nil {

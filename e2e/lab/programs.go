@@ -58,6 +58,7 @@ func buildWithLock(ctx context.Context, version, folder string, progress io.Writ
 		return fmt.Errorf("wait for another process that builds spillway: %w", err)
 	}
 	defer lock.Close()
+
 	if progress != nil {
 		defer runPeriodically(15*time.Second, func() { fmt.Fprintln(progress, "still building spillway and spillwayd") })()
 	}
@@ -86,6 +87,7 @@ func buildPrograms(ctx context.Context, version, folder string) error {
 	if folder, err = filepath.Abs(folder); err != nil {
 		return fmt.Errorf("build spillway: %w", err)
 	}
+
 	cmd := exec.CommandContext(ctx, "go", "build", gobuild.StripFlag+" "+VersionFlag(version), "-o", folder+"/",
 		"./cmd/spillway", "./cmd/"+Spillwayd)
 	cmd.Dir = root

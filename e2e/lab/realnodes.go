@@ -51,6 +51,7 @@ func checkReal(o Options) error {
 	if os.Geteuid() != 0 {
 		return ErrNeedsRoot
 	}
+
 	missing := realnode.Preflight()
 	if o.wantsStorage() {
 		missing = append(missing, realnode.StoragePreflight()...)
@@ -70,10 +71,12 @@ func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*r
 	if !o.wantsReal() {
 		return nil, nil
 	}
+
 	cache, err := cacheBase()
 	if err != nil {
 		return nil, err
 	}
+
 	r := &realNodes{
 		config: realnode.Config{Lab: o.Name, Dir: realDir(o.Name)},
 		tools: realnode.Tools{
@@ -83,6 +86,7 @@ func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*r
 			Binary:        func(_ context.Context, name string) (string, error) { return binaryPath(binaries, name) },
 		},
 	}
+
 	for _, c := range o.Clusters {
 		r.config.Clusters = append(r.config.Clusters, realnode.Cluster{
 			Name: c.Name, Nodes: make([]realnode.Node, c.Real),
@@ -91,6 +95,7 @@ func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*r
 			StatusInterval: c.StatusInterval,
 		})
 	}
+
 	if err := os.MkdirAll(r.tools.Cache, 0o755); err != nil {
 		return nil, fmt.Errorf("create cache directory: %w", err)
 	}
@@ -130,10 +135,12 @@ func (r *realNodes) start(ctx context.Context, l *Lab) error {
 	if r == nil {
 		return nil
 	}
+
 	var planes []realnode.ControlPlane
 	for _, c := range l.clusters {
 		planes = append(planes, c)
 	}
+
 	r.tools.Progress = l.progress
 	var err error
 	r.nodes, err = realnode.Start(ctx, r.config, r.plan, r.tools, planes)

@@ -52,10 +52,12 @@ func (r Release) Build(ctx context.Context) (folder string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	cache, err := cacheBase()
 	if err != nil {
 		return "", err
 	}
+
 	folder = filepath.Join(cache, "spillway-"+r.Commit+"-as-"+r.Version)
 	if _, err := os.Stat(folder); err == nil {
 		return folder, nil
@@ -66,11 +68,13 @@ func (r Release) Build(ctx context.Context) (folder string, err error) {
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		return "", fmt.Errorf("create cache directory: %w", err)
 	}
+
 	work, err := os.MkdirTemp(cache, ".build-") // renamed when complete, so that other processes never see a partial build
 	if err != nil {
 		return "", fmt.Errorf("create directory for release %s: %w", r.Commit, err)
 	}
 	defer os.RemoveAll(work)
+
 	archive := filepath.Join(work, "source.tar")
 	built := filepath.Join(work, "built")
 	for _, step := range [][]string{
@@ -86,6 +90,7 @@ func (r Release) Build(ctx context.Context) (folder string, err error) {
 			return "", fmt.Errorf("build release %s: %s: %w\n%s", r.Commit, step[0], err, out)
 		}
 	}
+
 	if err := os.Rename(built, folder); err != nil && !errors.Is(err, os.ErrExist) { // another process may have been quicker
 		return "", fmt.Errorf("cache release %s: %w", r.Commit, err)
 	}

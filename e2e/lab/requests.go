@@ -59,10 +59,12 @@ func (c *Cluster) Requests(ctx context.Context) ([]RequestCount, error) {
 	if c.layout.audit {
 		return c.audit.read(ctx, c)
 	}
+
 	text, err := c.metrics(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	counts, err := parseRequests(text)
 	if err != nil {
 		return nil, fmt.Errorf("read the metrics of the API server of %s: %w", c.Name(), err)
@@ -76,6 +78,7 @@ func (c *Cluster) Watches(ctx context.Context) ([]RequestCount, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	counts := map[RequestKey]int64{}
 	err = eachSample(text, "apiserver_longrunning_requests", func(l map[string]string, v float64) {
 		if l["verb"] == "WATCH" && v > 0 {
@@ -168,6 +171,7 @@ func eachSample(text []byte, metric string, f func(map[string]string, float64)) 
 		}
 		f(labels, value)
 	}
+
 	return lines.Err()
 }
 
@@ -181,6 +185,7 @@ func parseSample(s string) (map[string]string, float64, error) {
 			if !ok {
 				return nil, 0, fmt.Errorf("unterminated label set")
 			}
+
 			quoted, err := strconv.QuotedPrefix(rest)
 			if err != nil {
 				return nil, 0, fmt.Errorf("value of label %s: %w", name, err)
@@ -192,10 +197,12 @@ func parseSample(s string) (map[string]string, float64, error) {
 		}
 		s = s[1:]
 	}
+
 	fields := strings.Fields(s)
 	if len(fields) == 0 {
 		return nil, 0, fmt.Errorf("no value")
 	}
+
 	v, err := strconv.ParseFloat(fields[0], 64)
 	return labels, v, err
 }

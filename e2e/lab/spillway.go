@@ -54,11 +54,13 @@ func (o SpillwayOptions) withDefaults(ctx context.Context, l *Lab) (SpillwayOpti
 	if o.Binary != "" && (o.CLI != "" || !o.InCluster) {
 		return o, nil
 	}
+
 	l.progress("building spillway and spillwayd")
 	folder, err := BuildSpillway(ctx, l.opts.Progress)
 	if err != nil {
 		return o, err
 	}
+
 	o.Binary = cmp.Or(o.Binary, filepath.Join(folder, Spillwayd))
 	o.CLI = cmp.Or(o.CLI, filepath.Join(folder, "spillway"))
 	return o, nil
@@ -81,6 +83,7 @@ func (l *Lab) StartSpillway(ctx context.Context, o SpillwayOptions) error {
 	if o.InCluster {
 		return l.installAll(ctx, o)
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	for _, c := range l.spillwayClusters() {
 		g.Go(func() error {
@@ -91,6 +94,7 @@ func (l *Lab) StartSpillway(ctx context.Context, o SpillwayOptions) error {
 			return nil
 		})
 	}
+
 	return g.Wait()
 }
 
@@ -102,19 +106,23 @@ func (c *Cluster) startSpillway(ctx context.Context, o SpillwayOptions) error {
 	if o.ArgsFor != nil {
 		o.Args = append(slices.Clone(o.Args), o.ArgsFor(c.Name())...)
 	}
+
 	values := map[string]any{}
 	if o.Services {
 		values["services"] = map[string]any{"enabled": true}
 		o.Args = append([]string{"--exchange-services"}, o.Args...)
 	}
+
 	kubeconfig, err := c.installOutOfCluster(ctx, values)
 	if err != nil {
 		return err
 	}
+
 	usage, err := c.usageArgs(ctx)
 	if err != nil {
 		return err
 	}
+
 	p, err := c.lab.Start(ctx, Process{
 		Name: c.Name() + "-" + Spillwayd, Path: o.Binary, Env: o.Env, light: c.opts.light,
 		Args: slices.Concat([]string{"controller", "--kubeconfig", kubeconfig, "--context", c.Name(), "--webhook-address", "127.0.0.1:0",
@@ -123,9 +131,11 @@ func (c *Cluster) startSpillway(ctx context.Context, o SpillwayOptions) error {
 	if err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	c.procs[Spillwayd] = p
 	c.mu.Unlock()
+
 	if o.Agents {
 		return c.startAgents(ctx, o.Binary)
 	}
@@ -146,6 +156,7 @@ func (c *Cluster) installOutOfCluster(ctx context.Context, values map[string]any
 	if err != nil {
 		return "", err
 	}
+
 	a, err := newApplier(c.Config())
 	if err != nil {
 		return "", err
@@ -159,6 +170,7 @@ func (c *Cluster) installOutOfCluster(ctx context.Context, values map[string]any
 	if err := a.waitEstablished(ctx); err != nil {
 		return "", err
 	}
+
 	return c.SpillwaydKubeconfig(ctx)
 }
 

@@ -92,10 +92,12 @@ func ensureRoot() error {
 	if err := os.MkdirAll(Root(), 0o700); err != nil {
 		return fmt.Errorf("create lab root directory: %w", err)
 	}
+
 	info, err := os.Lstat(Root())
 	if err != nil {
 		return fmt.Errorf("stat lab root directory: %w", err)
 	}
+
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !info.IsDir() || !ok || int(st.Uid) != os.Getuid() {
 		return fmt.Errorf("%s is not a directory owned by this user: remove it, or set %s to another", Root(), rootEnv)
@@ -110,6 +112,7 @@ func createStateDir(s State) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create state directory: %w", err)
 	}
+
 	lock, err := initStateDir(tmp, s)
 	if err == nil {
 		err = os.Rename(tmp, Dir(s.Name))
@@ -120,6 +123,7 @@ func createStateDir(s State) (*os.File, error) {
 	if lock != nil {
 		_ = lock.Close()
 	}
+
 	_ = os.RemoveAll(tmp)
 	if errors.Is(err, syscall.ENOTEMPTY) || errors.Is(err, os.ErrExist) {
 		return nil, fmt.Errorf("%w: %s", ErrExists, s.Name)
@@ -164,10 +168,12 @@ func tryLock(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
 		return f, nil
 	}
+
 	_ = f.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, errLocked
@@ -205,6 +211,7 @@ func ReadState(name string) (State, error) {
 	if err := json.Unmarshal(data, &s); err != nil {
 		return s, fmt.Errorf("read the state of lab %s: %w", name, err)
 	}
+
 	return s, nil
 }
 
@@ -214,6 +221,7 @@ func Names() ([]string, error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("list labs: %w", err)
 	}
+
 	var names []string
 	for _, e := range entries {
 		if e.IsDir() && !strings.HasPrefix(e.Name(), ".") {

@@ -89,6 +89,7 @@ func (c *Cluster) startStorage(ctx context.Context) error {
 	if err := c.writeUserKubeconfig(realnode.CSIDriver, subject{name: realnode.CSIDriver, groups: []string{adminGroup}}); err != nil {
 		return err
 	}
+
 	socket := c.layout.file("csi.sock")
 	kubeconfig := c.layout.kubeconfig(realnode.CSIDriver)
 	sidecar := []string{
@@ -108,6 +109,7 @@ func (c *Cluster) waitForStorage(ctx context.Context) error {
 	if !c.opts.Storage {
 		return nil
 	}
+
 	client := c.client()
 	err := c.waitFor(ctx, realnode.CSIDriver, func(ctx context.Context) error {
 		return poll(ctx, 100*time.Millisecond, func(ctx context.Context) (bool, error) {
@@ -120,17 +122,20 @@ func (c *Cluster) waitForStorage(ctx context.Context) error {
 					return false, fmt.Errorf("the driver is not registered on node %s", name)
 				}
 			}
+
 			return true, nil
 		})
 	})
 	if err != nil {
 		return fmt.Errorf("wait for the CSI driver in cluster %s: %w", c.Name(), err)
 	}
+
 	for _, sidecar := range []string{CSIProvisioner, CSIResizer} {
 		if p := c.Component(sidecar); !p.Running() {
 			return p.exitError()
 		}
 	}
+
 	c.lab.progress("cluster %s: CSI driver ready", c.Name())
 	return nil
 }

@@ -35,6 +35,7 @@ func (l *Lab) stuckLeaders(procs []*Proc) error {
 		errs = append(errs, p.stuck)
 		p.mu.Unlock()
 	}
+
 	for _, dir := range nodeLogDirs(l.Name()) {
 		logs, _ := filepath.Glob(filepath.Join(dir, "pods", SpillwayNamespace+"_*", "*", "*.log"))
 		for _, log := range logs {

@@ -59,6 +59,7 @@ func startOwner(t *testing.T, name, message string) *owner {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	o := &owner{cmd.Process, make(chan struct{})}
 	lines := bufio.NewScanner(out)
 	said := false
@@ -66,14 +67,17 @@ func startOwner(t *testing.T, name, message string) *owner {
 		t.Log(lines.Text())
 		said = strings.Contains(lines.Text(), message)
 	}
+
 	go func() {
 		defer close(o.exited)
 		_ = cmd.Wait() // it is killed
 	}()
 	t.Cleanup(o.kill)
+
 	if said {
 		return o
 	}
+
 	t.Fatalf("the owner exited without printing %q", message)
 	return nil
 }
@@ -82,6 +86,7 @@ func TestSweep_OwnerKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts two clusters")
 	}
+
 	for _, message := range []string{"API server ready", ": ready after"} {
 		name := randomName()
 		owner := startOwner(t, name, message)
@@ -91,14 +96,17 @@ func TestSweep_OwnerKilled(t *testing.T) {
 		if err := Sweep(t.Context()); err != nil || !IsAlive(name) {
 			t.Errorf("sweep with a living owner: %v, alive %v", err, IsAlive(name))
 		}
+
 		owner.kill()
 		if left, _ := markedProcesses(name); len(left) < 2 {
 			t.Errorf("%d processes survive their owner, so this test tests nothing", len(left))
 		}
+
 		begun := time.Now()
 		if err := Sweep(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		t.Logf("swept in %s", time.Since(begun).Round(time.Millisecond))
 		assertGone(t, name)
 	}
@@ -108,6 +116,7 @@ func TestDownNamed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts two clusters")
 	}
+
 	name := randomName()
 	startOwner(t, name, "API server ready")
 	if err := DownNamed(t.Context(), name, false); !errors.Is(err, ErrInUse) {
@@ -116,6 +125,7 @@ func TestDownNamed(t *testing.T) {
 	if err := DownNamed(t.Context(), name, true); err != nil {
 		t.Error(err)
 	}
+
 	assertGone(t, name)
 	if err := DownNamed(t.Context(), name, true); !errors.Is(err, ErrNotFound) {
 		t.Errorf("removed lab: got %v, want ErrNotFound", err)
@@ -130,11 +140,13 @@ func TestDownNamed_FilesGone(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	if err := DownNamed(t.Context(), name, false); err != nil {
 		t.Error(err)
 	}
+
 	var exit *exec.ExitError
 	if err := <-ended; !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
 		t.Errorf("the process ended with %v", err)
@@ -153,10 +165,12 @@ func TestCreateStateDir(t *testing.T) {
 	if !IsAlive("claimed") {
 		t.Error("not alive while the lock is held")
 	}
+
 	_ = lock.Close()
 	if IsAlive("claimed") {
 		t.Error("alive although the lock is not held")
 	}
+
 	names, err := Names()
 	if err != nil || len(names) != 1 || names[0] != "claimed" {
 		t.Errorf("names: %v %v", names, err)
@@ -175,11 +189,13 @@ func TestRemoveDir_WithConcurrentReaders(t *testing.T) {
 	const name = "looked-at"
 	var looking sync.WaitGroup
 	t.Cleanup(looking.Wait)
+
 	looking.Go(func() {
 		for t.Context().Err() == nil {
 			IsAlive(name)
 		}
 	})
+
 	for range 200 {
 		lock, err := createStateDir(State{Name: name})
 		if err != nil {
@@ -189,6 +205,7 @@ func TestRemoveDir_WithConcurrentReaders(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if left, err := os.ReadDir(Root()); err != nil || len(left) > 0 {
 		t.Errorf("%v is left, %v", left, err)
 	}

@@ -26,10 +26,12 @@ apiserver_request_total{code="200",component="apiserver",dry_run="",group="",res
 apiserver_request_total{code="200",component="apiserver",dry_run="",group="",resource="secrets",scope="namespace",subresource="",verb="DELETE",version="v1"} 2
 apiserver_request_total_other{code="200",resource="pods",verb="GET"} 7
 `
+
 	got, err := parseRequests([]byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []RequestCount{
 		{RequestKey{Verb: "create", Resource: "pods", Code: 201}, 15},
 		{RequestKey{Verb: "patch", Resource: "pods", Subresource: "status", Code: 200}, 1000000},
@@ -37,9 +39,11 @@ apiserver_request_total_other{code="200",resource="pods",verb="GET"} 7
 		{RequestKey{Verb: "deletecollection", Resource: "secrets", Code: 200}, 2},
 		{RequestKey{Verb: "apply", Group: "apps", Resource: "deployments", Code: 200}, 1},
 	}
+
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
+
 	for _, broken := range []string{`apiserver_request_total{code="2`, `apiserver_request_total{code="200"}`,
 		`apiserver_request_total{code} 1`} {
 		if _, err := parseRequests([]byte(broken)); err == nil {
@@ -87,6 +91,7 @@ func TestParseAudit(t *testing.T) {
 			`,"objectRef":{"resource":"pods","subresource":"exec"}}`, RequestKey{}},
 		{"no object", `{"stage":"ResponseComplete","verb":"get",` + agent + `}`, RequestKey{}},
 	}
+
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			got, _, err := parseAudit([]byte(row.line))
@@ -108,6 +113,7 @@ func TestCacheKey(t *testing.T) {
 	if again := cacheKey(files("module a", "sum"), buildGroups(), "go1.26"); again != base {
 		t.Error("the same content has two keys")
 	}
+
 	tagged := buildGroups()
 	tagged[0].tags = "more"
 	for name, other := range map[string]string{
@@ -132,14 +138,17 @@ func TestMergeGroups(t *testing.T) {
 		{packages: []string{"k8s.io/x", "k8s.io/y"}, ldflags: kube},
 		{packages: []string{"c"}, cgo: true}, {packages: []string{"d"}}, {packages: []string{"e"}, ldflags: "-X e=1"},
 	})
+
 	want := []buildGroup{
 		{packages: []string{"go.etcd.io/etcd/server/v3", "k8s.io/x", "k8s.io/y", "d"}, ldflags: kube},
 		{packages: []string{"a/b"}, tags: "x"},
 		{packages: []string{"c"}, cgo: true}, {packages: []string{"e"}, ldflags: "-X e=1"},
 	}
+
 	if diff := cmp.Diff(want, got, cmp.AllowUnexported(buildGroup{})); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
+
 	for pkg, want := range map[string]string{"go.etcd.io/etcd/server/v3": "server", "k8s.io/x": "x", "./coredns": "coredns"} {
 		t.Run(pkg, func(t *testing.T) {
 			if got := fileName(pkg); got != want {
@@ -162,6 +171,7 @@ func TestModules(t *testing.T) {
 				t.Errorf("the copy of %s/%s in modules is stale: run go generate", m.folder, name)
 			}
 		}
+
 		for _, g := range m.groups {
 			for _, pkg := range g.packages {
 				own := m.files[strings.TrimPrefix(pkg, "./")+"/main.go"] != nil
@@ -171,6 +181,7 @@ func TestModules(t *testing.T) {
 			}
 		}
 	}
+
 	if !strings.Contains(string(goMod), "k8s.io/kubernetes "+kubernetesVersion) {
 		t.Errorf("binaries/go.mod does not require k8s.io/kubernetes %s", kubernetesVersion)
 	}
@@ -195,6 +206,7 @@ func TestOptions(t *testing.T) {
 		{"storage without real nodes", Options{Clusters: []ClusterOptions{{Storage: true}}}, "CSI driver needs real nodes"},
 		{"too many", Options{Clusters: make([]ClusterOptions, maxClusters+1)}, "at most"},
 	}
+
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			_, err := row.o.withDefaults()
@@ -214,10 +226,12 @@ func TestSimulatedNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	nodes := simulatedNodes(1, o)
 	if len(nodes) != 302 {
 		t.Fatalf("%d nodes", len(nodes))
 	}
+
 	seen := map[string]bool{}
 	for _, n := range nodes {
 		for _, unique := range []string{n.Name, n.Status.Addresses[0].Address} {
@@ -227,6 +241,7 @@ func TestSimulatedNodes(t *testing.T) {
 			seen[unique] = true
 		}
 	}
+
 	got := []string{nodes[0].Name, nodes[0].Spec.PodCIDR, nodes[2].Name, nodes[2].Labels["gpu"], nodes[301].Spec.PodCIDR}
 	if diff := cmp.Diff([]string{"east-node-1", "10.101.2.0/24", "east-node2-1", "yes", ""}, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
@@ -242,10 +257,12 @@ func TestMetricsObjects(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
 	}
+
 	if args := strings.Join(l.metricsArgs(), " "); !strings.Contains(args, "--secure-port=4711 ") ||
 		!strings.Contains(args, "--metric-resolution=10s") {
 		t.Error(args)
 	}
+
 	l.metrics = nil
 	if !strings.Contains(strings.Join(l.controllerManagerArgs(), " "),
 		"autoscaler-sync-period="+AutoscalerPeriod.String()) {

@@ -41,6 +41,7 @@ func (c *Cluster) createPlaceholderPod(ctx context.Context, address string) erro
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return err
 	}
+
 	status := fmt.Sprintf(`{"status":{"podIP":%[1]q,"podIPs":[{"ip":%[1]q}]}}`, address)
 	_, err = pods.Patch(ctx, Spillwayd, types.MergePatchType, []byte(status), metav1.PatchOptions{}, "status")
 	return err

@@ -47,15 +47,18 @@ func (c *Cluster) ContainerCgroup(ctx context.Context, namespace, pod string) (C
 	if err != nil {
 		return Cgroup{}, fmt.Errorf("get pod %s/%s: %w", namespace, pod, err)
 	}
+
 	statuses := p.Status.ContainerStatuses
 	if len(statuses) != 1 || statuses[0].State.Running == nil {
 		return Cgroup{}, fmt.Errorf("pod %s/%s does not have exactly one running container", namespace, pod)
 	}
+
 	_, id, _ := strings.Cut(statuses[0].ContainerID, "://")
 	files, err := filepath.Glob("/proc/[0-9]*/cgroup")
 	if err != nil {
 		return Cgroup{}, fmt.Errorf("list processes: %w", err)
 	}
+
 	for _, file := range files {
 		text, _ := os.ReadFile(file) // the process may have exited
 		if strings.Contains(string(text), fmt.Sprintf("/pod%s/%s\n", p.UID, id)) {
@@ -75,6 +78,7 @@ func parseProcCgroup(text string) Cgroup {
 			dir := filepath.Join(cgroupRoot, path)
 			v2 = Cgroup{memoryDir: dir, cpuDir: dir, v2: true}
 		}
+
 		controllers := strings.Split(list, ",")
 		if slices.Contains(controllers, "memory") {
 			v1.memoryDir = filepath.Join(cgroupRoot, "memory", path)
@@ -83,6 +87,7 @@ func parseProcCgroup(text string) Cgroup {
 			v1.cpuDir = filepath.Join(cgroupRoot, "cpuacct", path)
 		}
 	}
+
 	if v1.memoryDir != "" {
 		return v1
 	}
@@ -95,10 +100,12 @@ func (l *Lab) NodeCgroup(node string) (Cgroup, error) {
 	if err != nil {
 		return Cgroup{}, err
 	}
+
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
 	if err != nil {
 		return Cgroup{}, fmt.Errorf("read the cgroup of node %s: %w", node, err)
 	}
+
 	g := parseProcCgroup(string(text))
 	for _, dir := range []*string{&g.memoryDir, &g.cpuDir} {
 		parent, _, _ := strings.Cut(*dir+"/", "/"+node+"/")
@@ -121,6 +128,7 @@ func (g Cgroup) Usage() (ContainerUsage, error) {
 		cpuKey = "usage_usec "
 		cpuUnit = time.Microsecond
 	}
+
 	memory, err1 := readCgroupValue(filepath.Join(g.memoryDir, memoryFile), "")
 	inactive, err2 := readCgroupValue(filepath.Join(g.memoryDir, "memory.stat"), inactiveKey)
 	cpu, err3 := readCgroupValue(filepath.Join(g.cpuDir, cpuFile), cpuKey)

@@ -26,16 +26,19 @@ type Collector struct {
 func (t *Collector) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.buf = append(t.buf, p...)
 	for {
 		line, rest, ok := bytes.Cut(t.buf, []byte("\n"))
 		if !ok {
 			return len(p), nil
 		}
+
 		var s Sample
 		if err := json.Unmarshal(line, &s); err != nil {
 			return 0, fmt.Errorf("parse load output %q: %w", line, err)
 		}
+
 		t.buf = bytes.Clone(rest)
 		t.seconds = append(t.seconds, s)
 		if t.OnSample != nil {
@@ -48,24 +51,28 @@ func (t *Collector) Write(p []byte) (int, error) {
 func (t *Collector) Since(when time.Time) Summary {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	sum := Summary{Nodes: map[string]int{}, Pods: map[string]int{}}
 	for _, s := range t.seconds {
 		sum.SlowControl = append(sum.SlowControl, s.SlowControl...)
 		if !s.At.After(when) {
 			continue
 		}
+
 		sum.Seconds++
 		sum.OK += s.OK
 		sum.Failed += s.Failed
 		sum.Slowest = max(sum.Slowest, time.Duration(s.Slowest)*time.Millisecond)
 		sum.Errors = append(sum.Errors, s.Errors...)
 		sum.Slow = append(sum.Slow, s.Slow...)
+
 		for _, add := range []struct{ to, from map[string]int }{{sum.Nodes, s.Nodes}, {sum.Pods, s.Pods}} {
 			for name, n := range add.from {
 				add.to[name] += n
 			}
 		}
 	}
+
 	return sum
 }
 
@@ -108,11 +115,13 @@ func (s Summary) String() string {
 	for _, node := range slices.Sorted(maps.Keys(s.Nodes)) {
 		by = append(by, fmt.Sprintf("%d from %s", s.Nodes[node], node))
 	}
+
 	text := fmt.Sprintf("%d requests in %d s (%.0f/s), %d failed, the slowest took %s; answers: %s",
 		s.OK+s.Failed, s.Seconds, s.Rate(), s.Failed, s.Slowest, strings.Join(by, ", "))
 	if len(s.Slow) > 0 {
 		text += "\n\t" + s.DescribeSlow()
 	}
+
 	for _, e := range s.Errors {
 		text += "\n\t" + e
 	}

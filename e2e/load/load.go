@@ -110,9 +110,11 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 	reportErr := make(chan error, 1)
 	pending := &inFlight{start: map[int]time.Time{}}
 	go func() { reportErr <- report(results, pending, out) }()
+
 	var requests sync.WaitGroup
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
+
 	send := func(id int, due time.Time, url string, control bool) {
 		pending.add(id, due)
 		requests.Go(func() {
@@ -123,6 +125,7 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 			results <- res
 		})
 	}
+
 	interval := time.Second / time.Duration(o.Rate)
 	for due, n := time.Now(), 1; ctx.Err() == nil; {
 		for ; !due.After(time.Now()); due, n = due.Add(interval), n+1 {
@@ -131,11 +134,13 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 				send(-n, due, o.ControlURL, true)
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-ticker.C:
 		}
 	}
+
 	requests.Wait()
 	close(results)
 	return <-reportErr
@@ -146,6 +151,7 @@ func report(results <-chan result, pending *inFlight, out io.Writer) error {
 	encoder := json.NewEncoder(out)
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
+
 	var current Sample
 	for {
 		select {
@@ -176,9 +182,11 @@ func (s *Sample) add(res result) {
 	case slow:
 		s.Slow = append(s.Slow, res.Request)
 	}
+
 	if res.control {
 		return
 	}
+
 	s.Slowest = max(s.Slowest, res.Took.Milliseconds())
 	if res.err != nil {
 		s.Failed++
@@ -187,11 +195,13 @@ func (s *Sample) add(res result) {
 		}
 		return
 	}
+
 	s.OK++
 	if s.Nodes == nil {
 		s.Nodes = map[string]int{}
 		s.Pods = map[string]int{}
 	}
+
 	s.Nodes[res.node]++
 	s.Pods[res.pod]++
 }
@@ -203,10 +213,12 @@ func doRequest(client *http.Client, url string) (res result) {
 		return result{err: err}
 	}
 	defer response.Body.Close()
+
 	body, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode != http.StatusOK {
 		err = fmt.Errorf("answered %s", response.Status)
 	}
+
 	res.err = err
 	for line := range strings.Lines(string(body)) {
 		switch key, value, _ := strings.Cut(strings.TrimSpace(line), ": "); key {
@@ -216,5 +228,6 @@ func doRequest(client *http.Client, url string) (res result) {
 			res.pod = value
 		}
 	}
+
 	return res
 }

@@ -22,8 +22,10 @@ func TestRun(t *testing.T) {
 		fmt.Fprintf(w, "node: n-%d\npod: p\n", n%2)
 	}))
 	defer server.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	tally := &Collector{}
 	lines := 0
 	tally.OnSample = func(Sample) {
@@ -32,10 +34,12 @@ func TestRun(t *testing.T) {
 			cancel()
 		}
 	}
+
 	start := time.Now()
 	if err := Run(ctx, Options{URL: server.URL, Rate: 100, Timeout: time.Minute}, tally); err != nil {
 		t.Fatal(err)
 	}
+
 	sum := tally.Since(start)
 	if total := int(requests.Load()); sum.OK+sum.Failed != total || sum.Failed != 1 || lines < 2 {
 		t.Errorf("the server got %d requests; %d lines report: %s", total, lines, sum)
@@ -55,6 +59,7 @@ func TestRun(t *testing.T) {
 func TestRun_Settled(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	var held atomic.Pointer[time.Time]
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		if now := time.Now(); held.CompareAndSwap(nil, &now) {
@@ -62,6 +67,7 @@ func TestRun_Settled(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	tally := &Collector{OnSample: func(s Sample) {
 		if at := held.Load(); at != nil && s.At.After(*at) && ctx.Err() == nil {
 			if s.Settled.After(*at) {
@@ -70,6 +76,7 @@ func TestRun_Settled(t *testing.T) {
 			cancel()
 		}
 	}}
+
 	if err := Run(ctx, Options{URL: server.URL, Rate: 100, Timeout: time.Minute}, tally); err != nil {
 		t.Fatal(err)
 	}

@@ -38,17 +38,20 @@ func (s Summary) DescribeSlow() string {
 	if len(s.Slow) == 0 {
 		return ""
 	}
+
 	candidates := s.Slow
 	text := fmt.Sprintf("%d requests took more than %s", len(s.Slow), SlowAfter)
 	if stalled := s.Stalled(); len(stalled) > 0 {
 		candidates = stalled
 		text += fmt.Sprintf(", and %d stalled for more than %s without the control", len(stalled), StallAfter)
 	}
+
 	worst := slices.MaxFunc(candidates, func(a, b Request) int { return cmp.Compare(a.Took, b.Took) })
 	control := "was not slow"
 	if d := s.controlDuring(worst); d > 0 {
 		control = "waited for " + d.Round(time.Millisecond).String()
 	}
+
 	return fmt.Sprintf("%s; one took %s from %s UTC, while the control without Spillway %s", text, worst.Took.Round(time.Millisecond),
 		worst.Start.UTC().Format(timeFormat), control)
 }

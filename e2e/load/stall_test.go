@@ -41,6 +41,7 @@ func TestStalled(t *testing.T) {
 func TestRun_Control(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	var requests, controls atomic.Int32
 	slowOnce := func(count *atomic.Int32) string {
 		server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -54,6 +55,7 @@ func TestRun_Control(t *testing.T) {
 		t.Cleanup(server.Close)
 		return server.URL
 	}
+
 	var tally Collector
 	if err := Run(ctx, Options{URL: slowOnce(&requests), ControlURL: slowOnce(&controls), Rate: 100, Timeout: time.Minute}, &tally); err != nil {
 		t.Fatal(err)

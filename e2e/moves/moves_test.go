@@ -49,6 +49,7 @@ func TestMoves(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
+
 	l, err := lab.Up(t.Context(), lab.Options{Clusters: []lab.ClusterOptions{{Name: "home", Simulated: []lab.NodeGroup{
 		{Prefix: "home", Count: 2}, {Prefix: "west", Count: 2, Labels: map[string]string{v1alpha1.LabelPeer: west}, Taints: []corev1.Taint{
 			{Key: v1alpha1.TaintVirtualNode, Value: west, Effect: corev1.TaintEffectNoSchedule},
@@ -62,15 +63,18 @@ func TestMoves(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	client, err := kubernetes.NewForConfig(l.Cluster("home").Config())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = client.CoreV1().Namespaces().Create(t.Context(),
 		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, test := range map[string]func(*fixture){"Deployment": testDeployment, "ReverseMidway": testReverseMidway,
 		"StatefulSet": testStatefulSet} {
 		t.Run(name, func(t *testing.T) {
@@ -82,6 +86,7 @@ func TestMoves(t *testing.T) {
 				default:
 				}
 			})
+
 			ctx, stop := context.WithCancel(t.Context())
 			stopped := make(chan struct{})
 			go func() {
@@ -111,11 +116,13 @@ func (f *fixture) place(found placement.Workload) {
 		if len(m.Spec.SchedulingGates) == 0 {
 			continue
 		}
+
 		spec := map[string]any{"schedulingGates": nil}
 		if f.destination != placement.Home {
 			spec["nodeSelector"] = map[string]string{v1alpha1.LabelPeer: f.destination}
 			spec["tolerations"] = append(m.Spec.Tolerations, corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Value: f.destination})
 		}
+
 		patch, err := json.Marshal(map[string]any{"spec": spec})
 		f.must(err)
 		_, err = f.client.CoreV1().Pods(namespace).Patch(f.Context(), m.Name, types.MergePatchType, patch, metav1.PatchOptions{})
@@ -165,6 +172,7 @@ func (f *fixture) runMoves(kind v1alpha1.WorkloadKind, name string, desired plac
 	f.Helper()
 	ctx, cancel := context.WithTimeout(f.Context(), waitTimeout)
 	defer cancel()
+
 	f.minReady.Store(1 << 30)
 	var log []string
 	for {
@@ -174,10 +182,12 @@ func (f *fixture) runMoves(kind v1alpha1.WorkloadKind, name string, desired plac
 		case <-f.changed:
 		case <-time.After(200 * time.Millisecond): // a PodDisruptionBudget's status may have changed
 		}
+
 		found, ok := f.caches.Find(namespace, kind, name)
 		if !ok || !f.caches.Synced() {
 			continue
 		}
+
 		f.recordReady(found)
 		f.place(found)
 		moves, done := placement.Next(found, desired, time.Now())
@@ -188,6 +198,7 @@ func (f *fixture) runMoves(kind v1alpha1.WorkloadKind, name string, desired plac
 				log = append(log, string(m.Kind)+" "+m.Pod.Name)
 			}
 		}
+
 		if done || (shouldStop != nil && shouldStop(log)) {
 			return log
 		}
@@ -202,11 +213,13 @@ func (f *fixture) describe(kind v1alpha1.WorkloadKind, name string) string {
 		fmt.Fprintf(&b, "%s at %q ready %v terminating %v labels %v\n", m.Name, m.Place, placement.Ready(m.Pod),
 			m.DeletionTimestamp, m.Labels)
 	}
+
 	budgets, err := f.client.PolicyV1().PodDisruptionBudgets(namespace).List(f.Context(), metav1.ListOptions{})
 	if err != nil {
 		fmt.Fprintf(&b, "budgets: %v\n", err)
 		return b.String()
 	}
+
 	for i := range budgets.Items {
 		fmt.Fprintf(&b, "budget %s: %+v\n", budgets.Items[i].Name, budgets.Items[i].Status)
 	}
@@ -256,12 +269,14 @@ func testReverseMidway(f *fixture) {
 	f.destination = "north" // a peer without nodes
 	desired := placement.DesiredPlacement{To: f.destination, Count: 4, AtOnce: 2, Why: "Because."}
 	f.runMoves(v1alpha1.WorkloadDeployment, "turn", desired, func(moves []string) bool { return len(moves) >= 2 })
+
 	f.waitFor("the ReplicaSet has created replacements", func() bool {
 		found, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
 		f.place(found)
 		return len(found.Members) == 6 &&
 			!slices.ContainsFunc(found.Members, func(m placement.Member) bool { return len(m.Spec.SchedulingGates) > 0 })
 	})
+
 	f.destination = placement.Home
 	desired.To = placement.Home
 	before, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
@@ -269,10 +284,12 @@ func testReverseMidway(f *fixture) {
 	if n := f.minReady.Load(); n < 4 {
 		f.Errorf("%d Ready pods of 4", n)
 	}
+
 	old := map[types.UID]bool{}
 	for _, m := range before.Members {
 		old[m.UID] = placement.Ready(m.Pod)
 	}
+
 	after, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
 	for _, m := range after.Members {
 		if m.DeletionTimestamp == nil && !old[m.UID] {
@@ -305,6 +322,7 @@ func testStatefulSet(f *fixture) {
 		Spec:       appsv1.StatefulSetSpec{Replicas: new(int32(3)), Selector: selector, Template: pods, ServiceName: "db"},
 	}, metav1.CreateOptions{})
 	f.must(err)
+
 	desired := placement.DesiredPlacement{To: placement.Home, Count: 3, AtOnce: 3, Why: "Because."}
 	f.runMoves(v1alpha1.WorkloadStatefulSet, "db", desired, nil)
 	for _, to := range []string{west, placement.Home} {

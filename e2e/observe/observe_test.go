@@ -79,6 +79,7 @@ func newFixture(t *testing.T) *fixture {
 			t.Error(err)
 		}
 	})
+
 	arguments := map[string][]string{}
 	for _, cluster := range []string{framework.East, framework.West} {
 		address := freeAddress(t)
@@ -86,16 +87,19 @@ func newFixture(t *testing.T) *fixture {
 		arguments[cluster] = []string{"--http-address", address, "--otlp-endpoint", f.traces.address, "--otlp-protocol", "http/protobuf",
 			"--otlp-insecure", "--otlp-sample-ratio", "1"}
 	}
+
 	f.must(f.lab.StartSpillway(t.Context(), lab.SpillwayOptions{
 		Binary: filepath.Join(bin, "spillwayd"), ArgsFor: func(cluster string) []string { return arguments[cluster] },
 	}))
 	f.home, err = kubernetes.NewForConfig(f.lab.Cluster(framework.East).Config())
 	f.must(err)
+
 	provider, err := kubernetes.NewForConfig(f.lab.Cluster(framework.West).Config())
 	f.must(err)
 	for _, kube := range []kubernetes.Interface{f.home, provider} {
 		f.must(framework.WaitForLeader(t.Context(), kube))
 	}
+
 	peer := exec.CommandContext(t.Context(), filepath.Join(bin, "spillway"), "peer", "--context", framework.East,
 		"--remote-context", framework.West, "--timeout", timeout.String())
 	peer.Env = append(os.Environ(), "KUBECONFIG="+f.lab.Kubeconfig())
@@ -125,6 +129,7 @@ func (f *fixture) offload() {
 		_, err := f.home.CoreV1().ServiceAccounts(namespace).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	}))
+
 	for i := range numPods {
 		_, err := f.home.CoreV1().Pods(namespace).Create(f.Context(), &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("web-%d", i)},
@@ -136,11 +141,13 @@ func (f *fixture) offload() {
 		}, metav1.CreateOptions{})
 		f.must(err)
 	}
+
 	f.must(framework.PollUntil(f.Context(), timeout, func(ctx context.Context) error {
 		list, err := f.home.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
 		}
+
 		ready := 0
 		for _, pod := range list.Items {
 			if slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
@@ -149,6 +156,7 @@ func (f *fixture) offload() {
 				ready++
 			}
 		}
+
 		if ready < numPods {
 			return fmt.Errorf("%d of %d pods are Ready", ready, numPods)
 		}
@@ -162,14 +170,17 @@ func (f *fixture) scrape(ctx context.Context, cluster string) (map[string]*dto.M
 	if err != nil {
 		return nil, err
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("scrape %s: %s", cluster, response.Status)
 	}
+
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	return parser.TextToMetricFamilies(response.Body)
 }
@@ -181,6 +192,7 @@ func sum(families map[string]*dto.MetricFamily, name string, labels map[string]s
 		for _, l := range m.Label {
 			actual[l.GetName()] = l.GetValue()
 		}
+
 		want := maps.Clone(actual)
 		maps.Copy(want, labels)
 		if !maps.Equal(actual, want) {
@@ -188,6 +200,7 @@ func sum(families map[string]*dto.MetricFamily, name string, labels map[string]s
 		}
 		total += m.GetCounter().GetValue() + m.GetGauge().GetValue() + float64(m.GetHistogram().GetSampleCount())
 	}
+
 	return total
 }
 
@@ -197,6 +210,7 @@ func (f *fixture) checkMetrics() {
 		labels    map[string]string
 		low, high float64
 	}
+
 	labelSet := func(pairs ...string) map[string]string {
 		labels := map[string]string{}
 		for i := 0; i < len(pairs); i += 2 {
@@ -204,12 +218,14 @@ func (f *fixture) checkMetrics() {
 		}
 		return labels
 	}
+
 	const unbounded = 1e12
 	f.must(framework.PollUntil(f.Context(), timeout, func(ctx context.Context) error {
 		got, err := f.scrape(ctx, framework.East)
 		if err != nil {
 			return err
 		}
+
 		for _, r := range []row{
 			{"spillway_leader", nil, 1, 1},
 			{"spillway_build_info", nil, 1, 1},
@@ -238,8 +254,10 @@ func (f *fixture) checkMetrics() {
 				return fmt.Errorf("%s%v is %v, want %v to %v", r.name, r.labels, v, r.low, r.high)
 			}
 		}
+
 		return nil
 	}))
+
 	got, err := f.scrape(f.Context(), framework.East)
 	f.must(err)
 	series := 0
@@ -250,6 +268,7 @@ func (f *fixture) checkMetrics() {
 			values += 1 + len(m.GetHistogram().GetBucket())
 		}
 	}
+
 	f.Logf("a scrape of the consumer's controller has %d families, %d series and %d values", len(got), series, values)
 	if got, err = f.scrape(f.Context(), framework.West); err != nil {
 		f.Fatal(err)
@@ -270,6 +289,7 @@ func (f *fixture) checkRequestCounts() {
 			served += float64(r.Count)
 		}
 	}
+
 	got, err := f.scrape(f.Context(), framework.East)
 	f.must(err)
 	counted := sum(got, "spillway_api_requests_total",

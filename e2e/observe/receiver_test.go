@@ -46,13 +46,16 @@ func (r *receiver) handleExport(request *http.Request) error {
 		}
 		body = unzipped
 	}
+
 	text, err := io.ReadAll(body)
 	var all collector.ExportTraceServiceRequest
 	if err := errors.Join(err, proto.Unmarshal(text, &all)); err != nil {
 		return err
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, rs := range all.ResourceSpans {
 		for _, ss := range rs.ScopeSpans {
 			for _, s := range ss.Spans {
@@ -64,6 +67,7 @@ func (r *receiver) handleExport(request *http.Request) error {
 			}
 		}
 	}
+
 	return nil
 }
 

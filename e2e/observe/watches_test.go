@@ -23,6 +23,7 @@ func (f *fixture) checkWatches() {
 		}}, metav1.CreateOptions{})
 		f.must(err)
 	}
+
 	f.expectWatches("more namespaces are open", 1+empty, map[string]float64{"pods": 1, "events": 1})
 	_, err := f.home.CoreV1().Services("empty-0").Create(f.Context(), &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}},
@@ -39,10 +40,12 @@ func (f *fixture) expectWatches(when string, namespaces float64, want map[string
 		if err != nil {
 			return err
 		}
+
 		lists := map[string]string{"cluster": "peer", "verb": "list", "resource": "ingresses", "code": "200"}
 		if n := sum(got, "spillway_api_requests_total", lists); n < namespaces {
 			return fmt.Errorf("%s: %v of %v tenant namespaces were listed", when, n, namespaces)
 		}
+
 		total := 1.0 // the peering itself has one watch
 		for resource, n := range want {
 			total += n
@@ -50,6 +53,7 @@ func (f *fixture) expectWatches(when string, namespaces float64, want map[string
 				return fmt.Errorf("%s: %v watches of %s at the peer, want %v", when, open, resource, n)
 			}
 		}
+
 		if open := sum(got, "spillway_api_watches", map[string]string{"cluster": "peer"}); open != total {
 			return fmt.Errorf("%s: %v watches at the peer, want %v: %v", when, open, total, got["spillway_api_watches"].GetMetric())
 		}

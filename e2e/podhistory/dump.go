@@ -28,6 +28,7 @@ func DumpNamespace(ctx context.Context, config *rest.Config, namespace string) s
 	if err != nil {
 		return err.Error()
 	}
+
 	var text strings.Builder
 	for _, describe := range []func(context.Context, kubernetes.Interface, string) (string, error){describeNodes,
 		describePods, describePDBs, describeEvents} {
@@ -37,6 +38,7 @@ func DumpNamespace(ctx context.Context, config *rest.Config, namespace string) s
 		}
 		text.WriteString(section)
 	}
+
 	text.WriteString(describeCustomResources(ctx, config, namespace))
 	return text.String()
 }
@@ -46,6 +48,7 @@ func describeNodes(ctx context.Context, kube kubernetes.Interface, _ string) (st
 	if err != nil {
 		return "", err
 	}
+
 	text := "nodes:\n"
 	for _, n := range list.Items {
 		text += fmt.Sprintf("  %s: allocatable cpu %s, memory %s, pods %s; unschedulable %t, taints %s\n", n.Name,
@@ -60,6 +63,7 @@ func describePods(ctx context.Context, kube kubernetes.Interface, namespace stri
 	if err != nil {
 		return "", err
 	}
+
 	text := fmt.Sprintf("pods of %s:\n", namespace)
 	for _, p := range list.Items {
 		text += fmt.Sprintf("  %s on %s, %s, terminating %t, gates %s, labels %s\n", p.Name,
@@ -70,17 +74,20 @@ func describePods(ctx context.Context, kube kubernetes.Interface, namespace stri
 				text += fmt.Sprintf("    %s=%s %s %s\n", c.Type, c.Status, c.Reason, c.Message)
 			}
 		}
+
 		for _, key := range []string{v1alpha1.AnnotationPlacement, v1alpha1.AnnotationBurst, v1alpha1.AnnotationMoving,
 			v1alpha1.AnnotationPolicy} {
 			if value := p.Annotations[key]; value != "" {
 				text += fmt.Sprintf("    %s: %s\n", key, value)
 			}
 		}
+
 		if p.Spec.NodeName == "" {
 			text += fmt.Sprintf("    tolerations %s\n    nodeSelector %s, affinity %s\n", toJSON(p.Spec.Tolerations),
 				toJSON(p.Spec.NodeSelector), toJSON(p.Spec.Affinity))
 		}
 	}
+
 	return text, nil
 }
 
@@ -106,6 +113,7 @@ func describeEvents(ctx context.Context, kube kubernetes.Interface, namespace st
 	if err != nil {
 		return "", err
 	}
+
 	slices.SortStableFunc(list.Items, func(a, b corev1.Event) int { return lastSeen(a).Compare(lastSeen(b)) })
 	text := fmt.Sprintf("Events of %s:\n", namespace)
 	for _, e := range list.Items {
@@ -116,6 +124,7 @@ func describeEvents(ctx context.Context, kube kubernetes.Interface, namespace st
 			e.InvolvedObject.Kind, e.InvolvedObject.Name,
 			e.Reason, cmp.Or(e.Source.Component, e.ReportingController), max(1, e.Count), e.Message)
 	}
+
 	return text, nil
 }
 
@@ -141,6 +150,7 @@ func describeCustomResources(ctx context.Context, config *rest.Config, namespace
 			text += fmt.Sprintf("policy %s: %s\n  spec %s\n  status %s\n", p.Name, toJSON(p.Annotations), toJSON(p.Spec), toJSON(p.Status))
 		}
 	}
+
 	if client, err := peeringclient.NewMigrations(config); err != nil {
 		text += err.Error() + "\n"
 	} else if list, err := client(namespace).List(ctx, metav1.ListOptions{}); err != nil {
@@ -150,6 +160,7 @@ func describeCustomResources(ctx context.Context, config *rest.Config, namespace
 			text += fmt.Sprintf("migration %s:\n  spec %s\n  status %s\n", m.Name, toJSON(m.Spec), toJSON(m.Status))
 		}
 	}
+
 	return text
 }
 

@@ -69,6 +69,7 @@ func (t *Recorder) Synced() <-chan struct{} { return t.pods.Synced() }
 func (t *Recorder) record(oldPod, newPod *corev1.Pod) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	at := time.Now()
 	if oldPod != nil && (newPod == nil || newPod.UID != oldPod.UID) {
 		l := t.lives[oldPod.UID]
@@ -76,14 +77,17 @@ func (t *Recorder) record(oldPod, newPod *corev1.Pod) {
 		l.ready = false
 		t.updateMinReadyLocked(l.App)
 	}
+
 	if newPod == nil {
 		return
 	}
+
 	l := t.lives[newPod.UID]
 	if l == nil {
 		l = &Record{UID: newPod.UID, Name: newPod.Name, App: newPod.Labels["app"], FirstSeen: at}
 		t.lives[newPod.UID] = l
 	}
+
 	l.Node = newPod.Spec.NodeName
 	l.Failed = l.Failed || newPod.Status.Phase == corev1.PodFailed
 	l.ready = newPod.DeletionTimestamp == nil && hasCondition(newPod, corev1.PodReady, corev1.ConditionTrue)
@@ -182,6 +186,7 @@ func (t *Recorder) CurrentCounts(app string) (home, away, others int) {
 			home++
 		}
 	}
+
 	return home, away, others
 }
 
@@ -193,19 +198,23 @@ func (t *Recorder) String() string {
 		apps[l.App] = true
 	}
 	t.mu.Unlock()
+
 	var all []Record
 	for app := range apps {
 		all = append(all, t.Records(app)...)
 	}
+
 	if len(all) == 0 {
 		return "no pod was seen"
 	}
+
 	slices.SortFunc(all, func(a, b Record) int {
 		return cmp.Or(cmp.Compare(a.App, b.App), a.FirstSeen.Compare(b.FirstSeen), cmp.Compare(a.Name, b.Name))
 	})
 	start := slices.MinFunc(all, func(a, b Record) int { return a.FirstSeen.Compare(b.FirstSeen) }).FirstSeen
 	var text strings.Builder
 	fmt.Fprintf(&text, "pod history, in seconds since %s:\n", start.UTC().Format(time.TimeOnly))
+
 	for _, l := range all {
 		fmt.Fprintf(&text, "  %-32s %-16s seen %5.1f", l.Name, cmp.Or(l.Node, "(no node)"), l.FirstSeen.Sub(start).Seconds())
 		for _, step := range []struct {
@@ -219,5 +228,6 @@ func (t *Recorder) String() string {
 		}
 		text.WriteString("\n")
 	}
+
 	return text.String()
 }

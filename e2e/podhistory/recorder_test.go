@@ -21,9 +21,11 @@ func makePod(name, node string, ready bool, change ...func(*corev1.Pod)) *corev1
 			Labels: map[string]string{"app": "web"}},
 		Spec: corev1.PodSpec{NodeName: node},
 	}
+
 	if ready {
 		p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 	}
+
 	for _, c := range change {
 		c(p)
 	}
@@ -44,6 +46,7 @@ func TestRecorder(t *testing.T) {
 	if home, away, others := tr.CurrentCounts("web"); home != 1 || away != 0 || others != 1 {
 		t.Errorf("released: %d %d %d", home, away, others)
 	}
+
 	tr.record(nil, makePod("c", "", false))
 	tr.record(b, nil)
 	tr.record(nil, makePod("c", "east-1", true))
@@ -56,6 +59,7 @@ func TestRecorder(t *testing.T) {
 	if least := tr.MinReady("web"); least != 1 {
 		t.Errorf("least %d, want 1", least)
 	}
+
 	if text := tr.String(); strings.Count(text, "\n") != 4 || !strings.Contains(text, "released") || !strings.Contains(text, "gone") {
 		t.Errorf("told:\n%s", text)
 	}
@@ -86,11 +90,13 @@ func TestRecorder_Watches(t *testing.T) {
 		cancel()
 		<-done
 	}()
+
 	select {
 	case <-tr.Synced():
 	case <-ctx.Done():
 		t.Fatal("the watch does not start")
 	}
+
 	if got := fmt.Sprint(tr.CurrentCounts("web")); got != "1 0 0" {
 		t.Errorf("now %s", got)
 	}

@@ -77,10 +77,12 @@ func (s *scenario) expectPoolStatus() {
 			}
 		}
 	}
+
 	s.readJSON(&status, "status", "cloud")
 	if len(status.Peerings) != 1 || len(status.Peerings[0].BorrowedPools) != 2 {
 		s.Fatalf("status shows %+v, want two pools", status)
 	}
+
 	p := status.Peerings[0].BorrowedPools[0]
 	got := fmt.Sprintf("%s: %s used, %s free, up to %s", p.State, p.Used.Cpu(), p.Free.Cpu(), p.CanGrowTo.Cpu())
 	if want := "grows: 3 used, 5 free, up to 8"; got != want {

@@ -76,6 +76,7 @@ func (s *scenario) expectNoTraceOfPools(at place, cpu int) {
 	if !slices.Equal(node.Spec.Taints, want) || node.Labels[v1alpha1.LabelPool] != "" {
 		s.Errorf("node %s has the taints %v and the labels %v", node.Name, node.Spec.Taints, node.Labels)
 	}
+
 	twins := s.twins("web")
 	for _, twin := range twins {
 		if spec := twin.Spec; spec.PriorityClassName != v1alpha1.TenantPriorityClass || twin.Labels[v1alpha1.LabelPool] != "" ||
@@ -84,6 +85,7 @@ func (s *scenario) expectNoTraceOfPools(at place, cpu int) {
 				twin.Labels, spec.NodeSelector, spec.Affinity)
 		}
 	}
+
 	s.eventually("the quota is the offer", func(ctx context.Context) error {
 		quotas, err := s.provider.Kube.CoreV1().ResourceQuotas(twins[0].Namespace).List(ctx, metav1.ListOptions{})
 		if err == nil && !slices.ContainsFunc(quotas.Items, func(q corev1.ResourceQuota) bool {
@@ -103,6 +105,7 @@ func (s *scenario) awaitUnknownPool(parts ...string) {
 		if err != nil {
 			return err
 		}
+
 		c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionPoolsOffered)
 		if c == nil || c.Reason != v1alpha1.ReasonUnknownPool || !containsAll(c.Message, parts...) ||
 			!meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionReady) {

@@ -48,6 +48,7 @@ func newDisruption(s *scenario, w workload, bursts bool) *disruption {
 	} else {
 		s.createNamespace(s.cloud)
 	}
+
 	d.history = podhistory.New(d.owner.Kube, s.ns)
 	go d.history.Run(s.Context())
 	<-d.history.Synced()
@@ -75,6 +76,7 @@ func (d *disruption) hasPods(ready, others int) func(context.Context) error {
 		if err == nil && (len(pods) != ready || all-len(pods) != others) {
 			err = fmt.Errorf("%d of %d are Ready", len(pods), all)
 		}
+
 		return err
 	}
 }
@@ -180,11 +182,13 @@ func TestKarpenterDoNotDisrupt(t *testing.T) {
 		d.awaitNodeEvent("DisruptionBlocked")
 		framework.Consistently(d, 25*time.Second, "the pods keep running for two rounds of Karpenter", d.hasPods(3, 0))
 		d.expectNoneReplaced(d.history, "web", 3)
+
 		for _, pod := range d.twins("web") {
 			_, err := d.owner.Kube.CoreV1().Pods(d.ns).Patch(d.ctx, pod.Name, types.MergePatchType,
 				fmt.Appendf(nil, `{"metadata":{"annotations":{%q:null}}}`, autoscaler.AnnotationDoNotDisrupt), metav1.PatchOptions{})
 			d.must(err)
 		}
+
 		d.awaitGone(old)
 		d.awaitPods(3, 0)
 	})
@@ -202,6 +206,7 @@ func TestKarpenterNodeVanishes(t *testing.T) {
 			d.awaitPods(0, 3)
 			d.awaitEvent("web", "DisruptedAtProvider", name+" was deleted")
 		}
+
 		framework.Eventually(d, 3*timeout, "the pods are replaced", func(ctx context.Context) error {
 			if created, _, _ := d.history.Count("web"); created != 6 {
 				return fmt.Errorf("%d pods were created", created)
@@ -221,6 +226,7 @@ func TestKarpenterHoldLimit(t *testing.T) {
 	s.Cleanup(func() {
 		s.updatePeering(s.cloud, s.home, func(spec *v1alpha1.PeeringSpec) { spec.Share.HoldDrainsSeconds = nil })
 	})
+
 	d := newDisruption(s, workload{name: "web", pods: 3, cpu: 1, annotations: map[string]string{autoscaler.AnnotationDoNotDisrupt: "true"}}, true)
 	d.addBudget("minAvailable: 3", 0)
 	began := time.Now()

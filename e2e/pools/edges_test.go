@@ -70,6 +70,7 @@ func (e *edge) awaitRunning(app string, running, pending int) {
 		if err == nil && (n != running || len(pods)-n != pending) {
 			err = fmt.Errorf("%d of %d run", n, len(pods))
 		}
+
 		return err
 	})
 }
@@ -112,6 +113,7 @@ func TestKarpenterRoomAtHome(t *testing.T) {
 			e.awaitTwin("web", "is unschedulable", isUnschedulable)
 			e.expectOutput([]string{"explain", "pod/" + e.twins("web")[0].Name, "-n", e.ns}, "whose autoscaler cannot add one", "--up-to")
 		}
+
 		e.addNodes(e.owner, nodes{count: 1, cpu: 6})
 		e.awaitRunning("web", 5, 0)
 	})
@@ -124,11 +126,13 @@ func TestKarpenterOneMisfit(t *testing.T) {
 		if e.bursts() {
 			e.createNamespace(e.cloud)
 		}
+
 		// Without its priority, the DaemonSet loses a new node to the pod if that is scheduled first.
 		e.apply(e.cloud, `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: agent, namespace: %[1]s}, spec: {selector: {matchLabels: {app: agent}},
 			template: {metadata: {labels: {app: agent}}, spec: {nodeSelector: {case: %[1]s, pool: web}, priorityClassName: system-node-critical,
 			containers: [{name: app, image: app, resources: {requests: {cpu: 1200m}}}]}}}}`, e.ns)
 		e.addNodePool("web", "small", 200)
+
 		at := e.share("web", 200, "startsWithin: 20s", nil)
 		e.allow()
 		e.deployIn(e.owner, workload{name: "report", pods: 1, cpu: 3})
@@ -145,6 +149,7 @@ func TestKarpenterOneMisfit(t *testing.T) {
 				return nil
 			})
 		}
+
 		// A node fits one pod of web with or without the DaemonSet's pod, so the DaemonSet preempts none of them.
 		e.deployIn(e.owner, workload{name: "web", pods: 3, cpu: 2})
 		e.awaitRunning("web", 3, 0)
@@ -165,6 +170,7 @@ func TestKarpenterPriority(t *testing.T) {
 				e.fill("batch")
 				e.deployIn(e.owner, workload{name: "pay", pods: 3, cpu: 1, spec: "priorityClassName: high"})
 				e.awaitRunning("pay", 3, 0)
+
 				e.settles("three pods of batch still run", func(ctx context.Context) error {
 					pods, err := e.owner.Kube.CoreV1().Pods(e.ns).List(ctx, metav1.ListOptions{LabelSelector: "app!=pay", FieldSelector: "status.phase=Running"})
 					if err == nil && len(pods.Items) != 3 {
@@ -172,6 +178,7 @@ func TestKarpenterPriority(t *testing.T) {
 					}
 					return err
 				})
+
 				if e.bursts() && name == "offer" {
 					e.deploy(workload{name: "late", pods: 1, cpu: 1})
 					e.awaitEvent("late", "NoPeerHasRoom")
@@ -216,6 +223,7 @@ func TestKarpenterLastNode(t *testing.T) {
 	s.scale("filler", 4)
 	s.await("web", counts{atHome: 1})
 	s.awaitShrunk(nodePool, 0)
+
 	s.eventually("home has sent a heartbeat", func(ctx context.Context) error {
 		requests, err := s.cloud.Kube.CoreV1().ConfigMaps("spillway-tenant-home").Get(ctx, v1alpha1.RequestsConfigMap, metav1.GetOptions{})
 		if err == nil && requests.Annotations[v1alpha1.AnnotationHeartbeat] == "" {
@@ -240,6 +248,7 @@ func TestKarpenterNoIdleWait(t *testing.T) {
 			} else {
 				e.createNamespace(e.cloud)
 			}
+
 			began := time.Now()
 			e.deployIn(owner, workload{name: "web", pods: 3, cpu: 1})
 			e.eventually("Karpenter creates a NodeClaim", func(context.Context) error {
@@ -248,6 +257,7 @@ func TestKarpenterNoIdleWait(t *testing.T) {
 				}
 				return nil
 			})
+
 			t.Logf("from the Deployment to the NodeClaim: %.1f s", time.Since(began).Seconds())
 			e.awaitRunning("web", 3, 0)
 		})

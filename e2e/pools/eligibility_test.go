@@ -32,6 +32,7 @@ func testRefused(s *scenario, policy string) {
 		s.must(err)
 		s.deleteAtEnd(s.consumer, app, s.consumer.Kube.CoreV1().Pods(s.ns).Delete)
 	}
+
 	s.await("plain", counts{at.node: 1})
 	for app, why := range reasons {
 		s.awaitEvent(app, "NoPeerHasRoom", why)
@@ -39,6 +40,7 @@ func testRefused(s *scenario, policy string) {
 			s.Errorf("explain does not say that %s would be refused:\n%s", app, out)
 		}
 	}
+
 	s.addNodes(s.home, nodes{count: 1, cpu: 4})
 	for app := range reasons {
 		s.await(app, counts{atHome: 1})
@@ -51,11 +53,13 @@ func testMigrateOnePerHost(s *scenario) {
 	s.deploy(workload{name: "quorum", pods: 3, cpu: 1, spec: `affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [
 		{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: quorum}}}]}}`})
 	s.await("quorum", counts{atHome: 3})
+
 	migrate := []string{"migrate", "deployment/quorum", "-n", s.ns, "--to", s.provider.Name(), "--steps", "100", "--soak", "1s"}
 	s.scale("quorum", 4)
 	if out, err := s.consumer.spillway(s.ctx, append(migrate, "--dry-run")...); err == nil || !strings.Contains(out, "shares 3 node(s)") {
 		s.Errorf("four pods on three nodes: %s", out)
 	}
+
 	s.scale("quorum", 3)
 	_, err := s.consumer.spillway(s.ctx, migrate...)
 	s.must(err)

@@ -67,10 +67,12 @@ func newFixture(ctx context.Context) (*fixture, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	previous, err := lab.SecondRelease().Build(ctx)
 	if err != nil && !errors.Is(err, lab.ErrNoHistory) {
 		return nil, err
 	}
+
 	system := []lab.NodeGroup{{Count: 1, Capacity: resources("cpu: 2"),
 		Taints: []corev1.Taint{{Key: "CriticalAddonsOnly", Effect: corev1.TaintEffectNoSchedule}}}}
 	options := []lab.ClusterOptions{
@@ -83,9 +85,11 @@ func newFixture(ctx context.Context) (*fixture, error) {
 		{Name: "mixed", Simulated: system},
 		{Name: "plain", Simulated: system},
 	}
+
 	if previous != "" {
 		options = append(options, lab.ClusterOptions{Name: "old", Simulated: system})
 	}
+
 	f := &fixture{}
 	if f.lab, err = lab.Up(ctx, lab.Options{Clusters: options, Progress: os.Stderr}); err != nil {
 		return nil, err
@@ -103,6 +107,7 @@ func (f *fixture) start(ctx context.Context, current, previous string) error {
 		if f.lab.Cluster(name) == nil {
 			continue
 		}
+
 		*c = &cluster{lab: f.lab, programs: current}
 		install := f.lab.Cluster(name).InstallSpillway
 		if name == "old" {
@@ -111,15 +116,19 @@ func (f *fixture) start(ctx context.Context, current, previous string) error {
 		}
 		started.Go(func() error { return (*c).start(ctx, name, install) })
 	}
+
 	if err := started.Wait(); err != nil {
 		return err
 	}
+
 	for _, provider := range []*cluster{f.cloud, f.mixed, f.plain} {
 		peered.Go(func() error { return f.home.peer(ctx, provider) })
 	}
+
 	if err := peered.Wait(); err != nil {
 		return err
 	}
+
 	// The first pool has the Peering's own node. An empty one in that position lets tests add and remove theirs freely.
 	for _, provider := range []*cluster{f.cloud, f.mixed} {
 		if err := errors.Join(
@@ -129,6 +138,7 @@ func (f *fixture) start(ctx context.Context, current, previous string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -136,10 +146,12 @@ func (c *cluster) start(ctx context.Context, name string, install func(context.C
 	if c.ClusterClients, err = framework.NewClusterClients(ctx, c.lab.Cluster(name), "pools"); err != nil {
 		return err
 	}
+
 	kubeconfig, err := install(ctx)
 	if err != nil {
 		return fmt.Errorf("install Spillway in %s: %w", name, err)
 	}
+
 	c.spillwayd, err = c.lab.Start(ctx, lab.Process{
 		Name: name + "-" + lab.Spillwayd, Path: filepath.Join(c.programs, lab.Spillwayd),
 		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", name, "--webhook-address", "127.0.0.1:0"},

@@ -44,6 +44,7 @@ func (s *scenario) addNodePoolOf(pool, instanceType, capacityType string, cpu in
 	if instanceType == "gpu" {
 		taints = "{key: " + gpu + ", value: present, effect: NoSchedule}"
 	}
+
 	s.apply(s.cloud, `{apiVersion: karpenter.sh/v1, kind: NodePool, metadata: {name: %[6]s}, spec: {limits: {cpu: %[2]d},
 		disruption: {consolidationPolicy: WhenEmpty, consolidateAfter: 1s, budgets: [{nodes: 100%%}]},
 		template: {metadata: {labels: {lab.spillway.dev/simulated: "true", case: %[1]s, pool: %[3]s}}, spec: {taints: [%[4]s],
@@ -51,6 +52,7 @@ func (s *scenario) addNodePoolOf(pool, instanceType, capacityType string, cpu in
 			requirements: [{key: node.kubernetes.io/instance-type, operator: In, values: [%[5]s]},
 				{key: karpenter.sh/capacity-type, operator: In, values: [%[7]s]}]}}}}`,
 		s.ns, cpu, pool, taints, instanceType, name, capacityType)
+
 	s.Cleanup(func() { s.must(s.nodePools().Delete(s.ctx, name, metav1.DeleteOptions{})) })
 	return name
 }

@@ -32,6 +32,7 @@ func poolSituations() []situation {
 		{name: "price", run: testPrice},
 		{name: "dra-extended", run: testExtendedResource},
 	}
+
 	if framework.IsLong() {
 		all = append(all, situation{name: "slow-node", run: testSlowNode})
 	}
@@ -68,11 +69,13 @@ func testGrow(s *scenario) {
 		grows: "upTo: {cpu: 12, memory: 256Gi}, nodeSize: {cpu: 4, memory: 16Gi}"})
 	s.burst()
 	s.deploy(workload{name: "web", pods: 15, cpu: 1})
+
 	for _, running := range []int{4, 8} {
 		s.await("web", counts{atHome: 2, at.node: running, hanging: 12 - running, unbound: 1})
 		s.awaitTwin("web", "needs a node", needsNode)
 		s.addPoolNodes(s.provider, "web", nodes{count: 1, cpu: 4})
 	}
+
 	s.awaitStable("web", counts{atHome: 2, at.node: 12, unbound: 1})
 	for _, twin := range s.twins("web") {
 		if *twin.Spec.Priority >= 0 {
@@ -122,6 +125,7 @@ func testGPUTaint(s *scenario) {
 	s.await("web", counts{cpus.node: 2})
 	s.expectTwinsOn("infer", poolLabel, "a100")
 	s.expectTwinsOn("web", poolLabel, "cpu")
+
 	for _, twin := range s.twins("web") {
 		if *twin.Spec.Priority >= expendableCutoff {
 			s.Errorf("twin %s of a pool that does not grow has the priority %d, for which the cluster autoscaler adds nodes",
@@ -148,10 +152,12 @@ func testArchitectures(s *scenario) {
 		at[arch] = s.addPool(s.provider, pool{name: arch,
 			nodes: nodes{count: 2, cpu: 8, labels: map[string]string{corev1.LabelArchStable: arch}}})
 	}
+
 	s.burst()
 	for arch := range at {
 		s.deploy(workload{name: arch, pods: 6, cpu: 1, spec: "nodeSelector: {" + corev1.LabelArchStable + ": " + arch + "}"})
 	}
+
 	s.deploy(workload{name: "silent", pods: 6, cpu: 1})
 	for arch := range at {
 		s.await(arch, counts{at[arch].node: 6})
@@ -185,6 +191,7 @@ func testExtendedResource(s *scenario) {
 	s.burst()
 	s.deploy(workload{name: "infer", pods: 3, cpu: 1, limits: device + ": 1"})
 	s.awaitStable("infer", counts{at.node: 2, unbound: 1})
+
 	for _, twin := range s.twins("infer") {
 		if twin.Status.ExtendedResourceClaimStatus == nil {
 			s.must(errors.New("twin " + twin.Name + " has no claim for its device"))

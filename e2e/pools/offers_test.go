@@ -47,6 +47,7 @@ func (s *scenario) updatePeering(c, with *cluster, change func(*v1alpha1.Peering
 	s.Helper()
 	c.peerings.Lock()
 	defer c.peerings.Unlock()
+
 	backoff := retry.DefaultRetry
 	backoff.Steps = 50 // Spillway writes the status
 	s.must(retry.RetryOnConflict(backoff, func() error {
@@ -88,6 +89,7 @@ func (s *scenario) sharePool(provider *cluster, p pool) v1alpha1.SharedPool {
 	if p.grows != "" {
 		shared.Grows = decode(&v1alpha1.PoolGrowth{}, "{"+p.grows+"}")
 	}
+
 	s.addPoolNodes(provider, p.name, p.nodes)
 	s.updatePeering(provider, s.consumer, func(spec *v1alpha1.PeeringSpec) { spec.Share.Pools = append(spec.Share.Pools, shared) })
 	s.Cleanup(func() {

@@ -116,6 +116,7 @@ func (s *scenario) policy(spec string) {
 		s.ns, spec)
 	policies, err := peeringclient.NewPolicies(s.consumer.Config())
 	s.must(err)
+
 	s.eventually("the policy takes effect", func(ctx context.Context) error {
 		p, err := policies(s.ns).Get(ctx, "all", metav1.GetOptions{})
 		if err != nil {
@@ -124,6 +125,7 @@ func (s *scenario) policy(spec string) {
 		if p.Status.ObservedGeneration != p.Generation {
 			return fmt.Errorf("generation %d of %d is observed", p.Status.ObservedGeneration, p.Generation)
 		}
+
 		probe := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "probe"}, Spec: s.template(workload{cpu: 1}).Spec}
 		pod, err := s.consumer.Kube.CoreV1().Pods(s.ns).Create(ctx, probe, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if err == nil && pod.Annotations[v1alpha1.AnnotationPolicy] == "" {
@@ -141,6 +143,7 @@ func (s *scenario) checkGuards(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, guard := range guards.Items {
 		for _, term := range guard.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution {
 			closed, err := metav1.LabelSelectorAsSelector(term.NamespaceSelector)
@@ -152,6 +155,7 @@ func (s *scenario) checkGuards(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -190,6 +194,7 @@ func (s *scenario) addNodes(c *cluster, n nodes) {
 	if n.tainted {
 		group.Taints = []corev1.Taint{{Key: gpu, Value: "present", Effect: corev1.TaintEffectNoSchedule}}
 	}
+
 	names, err := c.AddNodes(s.ctx, group)
 	s.must(err)
 	s.added[c] = append(s.added[c], names...)
@@ -243,10 +248,12 @@ func (s *scenario) dump() {
 			fmt.Fprintf(s.Output(), "Event %s %s\n", e.InvolvedObject.Name, key)
 		}
 	}
+
 	for _, node := range s.virtualNodes() {
 		fmt.Fprintf(s.Output(), "node %s: %s CPUs, taints %v, %s\n", node.Name, node.Status.Allocatable.Cpu(), node.Spec.Taints,
 			node.Annotations[v1alpha1.AnnotationCapacity])
 	}
+
 	for _, c := range []*cluster{s.consumer, s.provider} {
 		fmt.Fprintf(s.Output(), "the log of spillwayd in %s ends with:\n%s\n", c.Name(), c.logTail(15))
 	}

@@ -132,10 +132,12 @@ func testOnePerHost(s *scenario) {
 	s.deploy(workload{name: "web", pods: 9, cpu: 1, spec: `affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [
 		{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: web}}}]}}`})
 	s.awaitStable("web", counts{atHome: 2, at.node: 6, unbound: 1})
+
 	hosts := map[string]bool{}
 	for _, twin := range s.twins("web") {
 		hosts[twin.Spec.NodeName] = true
 	}
+
 	if len(hosts) != 6 {
 		s.Errorf("the twins run on %v, want one on each of 6 hosts", hosts)
 	}
@@ -214,6 +216,7 @@ func (s *scenario) addDevices() (class, extendedResource string) {
 			spec: {extendedResourceName: %[2]s, selectors: [{cel: {expression: "device.driver == '%[1]s'"}}]}}`, class, extendedResource)
 		s.Cleanup(func() { s.must(c.Kube.ResourceV1().DeviceClasses().Delete(s.ctx, class, metav1.DeleteOptions{})) })
 	}
+
 	nodes, err := s.listNodes(s.ctx, s.provider)
 	s.must(err)
 	s.apply(s.provider, `{apiVersion: resource.k8s.io/v1, kind: ResourceSlice, metadata: {name: %[1]s}, spec: {driver: %[1]s, nodeName: %[2]s,
@@ -308,6 +311,7 @@ func testFlavor(s *scenario) {
 	s.runJob(workload{name: "train", pods: 8, cpu: 1, labels: map[string]string{queue: "team"},
 		spec: "nodeSelector: {" + v1alpha1.LabelPeer + ": " + s.provider.Name() + "}"})
 	s.await("train", counts{at.node: 8})
+
 	for _, twin := range s.twins("train") {
 		if twin.Labels[v1alpha1.LabelPool] != "" && twin.Labels[queue] != "" {
 			s.Errorf("twin %s names a queue of home, for which a Kueue in the provider would hold it", twin.Name)

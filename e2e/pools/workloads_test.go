@@ -44,6 +44,7 @@ func (s *scenario) template(w workload) corev1.PodTemplateSpec {
 		},
 		Spec: decode(corev1.PodSpec{NodeSelector: map[string]string{caseLabel: s.ns}}, "{"+w.spec+"}"),
 	}
+
 	maps.Copy(t.Labels, w.labels)
 	maps.Copy(t.Annotations, w.annotations)
 	t.Spec.Containers = []corev1.Container{{Name: "app", Image: "app", Resources: corev1.ResourceRequirements{
@@ -94,6 +95,7 @@ func (s *scenario) deleteAtEnd(c *cluster, app string, remove func(context.Conte
 			s.dumped = true
 			s.dump()
 		}
+
 		s.must(remove(s.ctx, app, metav1.DeleteOptions{PropagationPolicy: ptr.To(metav1.DeletePropagationBackground)}))
 		s.eventually("the pods of "+app+" are gone", func(ctx context.Context) error {
 			pods, err := s.listPods(ctx, c, app)
@@ -153,6 +155,7 @@ func (s *scenario) count(ctx context.Context, app string) (counts, error) {
 			got[atHome]++
 		}
 	}
+
 	return got, err
 }
 
@@ -198,6 +201,7 @@ func (s *scenario) awaitEvent(app string, parts ...string) {
 		if err != nil {
 			return err
 		}
+
 		for _, e := range list.Items {
 			if strings.HasPrefix(e.InvolvedObject.Name, app) && containsAll(e.Reason+": "+e.Message, parts...) {
 				return nil

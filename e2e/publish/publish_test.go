@@ -125,6 +125,7 @@ func writeImage(t *testing.T, path, version string) string {
 		check(t, err)
 		images = append(images, img)
 	}
+
 	index, err := image.Index(images, map[string]string{"org.opencontainers.image.version": version})
 	check(t, err)
 	digest, err := index.Digest()

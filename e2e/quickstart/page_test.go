@@ -21,6 +21,7 @@ type step struct {
 func parseSteps(page string) ([]step, error) {
 	var out []step
 	var block []string
+
 	// the opening fences of the current and the previous block
 	fence := ""
 	last := ""
@@ -47,6 +48,7 @@ func parseSteps(page string) ([]step, error) {
 			block = append(block, line)
 		}
 	}
+
 	if fence != "" {
 		return nil, fmt.Errorf("the last block is not closed")
 	}
@@ -62,10 +64,12 @@ func firstMissingLine(want, got string) string {
 		if strings.Trim(wanted, "… ") == "" {
 			continue
 		}
+
 		parts := strings.Split(wanted, "…")
 		for i := range parts {
 			parts[i] = regexp.QuoteMeta(strings.TrimSpace(parts[i]))
 		}
+
 		pattern := regexp.MustCompile("^ ?" + strings.Join(parts, ".*") + " ?$")
 		index := slices.IndexFunc(lines, func(line string) bool { return pattern.MatchString(strings.Join(strings.Fields(line), " ")) })
 		if index < 0 {
@@ -73,6 +77,7 @@ func firstMissingLine(want, got string) string {
 		}
 		lines = lines[index+1:]
 	}
+
 	return ""
 }
 
@@ -82,6 +87,7 @@ func TestParseSteps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []step{{7, "first\nsecond", "all"}, {18, "third", ""}}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

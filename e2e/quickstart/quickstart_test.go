@@ -35,6 +35,7 @@ func runPage(t *testing.T, page, labName string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all, err := parseSteps(string(text))
 	if err != nil || len(all) == 0 {
 		t.Fatalf("%s has %d blocks of commands for the lab: %v", page, len(all), err)
@@ -42,12 +43,14 @@ func runPage(t *testing.T, page, labName string) {
 	if lab.IsAlive(labName) { // it may have been started by hand
 		t.Fatalf("lab %[1]s is already running, and %[2]s starts one with that name: stop it with `bin/lab down %[1]s`", labName, page)
 	}
+
 	shell := newShell(t)
 	t.Cleanup(func() {
 		if err := lab.DownNamed(context.Background(), labName, true); err != nil {
 			t.Log(err) // the page has already stopped the lab
 		}
 	})
+
 	for _, s := range all {
 		got, err := shell.run(s.script)
 		t.Logf("line %d:\n%s\n%s", s.line, s.script, got)

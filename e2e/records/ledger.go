@@ -45,25 +45,31 @@ func (l *Ledger) Append(ctx context.Context, client *http.Client, url, cluster s
 	if err != nil {
 		return err
 	}
+
 	response, err := client.Do(request)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
+
 	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		return err
 	}
+
 	number, err := strconv.Atoi(string(body))
 	if err != nil || number < 1 || response.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s answered %s: %s", url, response.Status, body)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	a := ack{number: number, token: token, cluster: cluster, time: time.Now()}
 	if number <= previous.number && l.conflict == nil {
 		l.conflict = fmt.Errorf("a pod had old or empty data: %s followed %s", a, previous)
 	}
+
 	l.acks = append(l.acks, a)
 	return nil
 }
@@ -90,13 +96,16 @@ func (l *Ledger) Verify(read func() ([]byte, error)) error {
 	acks := slices.Clone(l.acks)
 	conflict := l.conflict
 	l.mu.Unlock()
+
 	if conflict != nil {
 		return conflict
 	}
+
 	file, err := read()
 	if err != nil {
 		return err
 	}
+
 	total := len(acks)
 	if lost := slices.DeleteFunc(acks, func(a ack) bool { return a.isIn(file) }); len(lost) > 0 {
 		return fmt.Errorf("%d of %d acknowledged records are lost, from %s to %s", len(lost), total, lost[0], lost[len(lost)-1])

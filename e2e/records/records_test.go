@@ -16,20 +16,25 @@ func appendTo(t *testing.T, l *Ledger, content []byte, cluster string, n int) []
 	if err := os.WriteFile(name, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	w, err := Open(name)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	server := httptest.NewServer(w.Handler("shop/db-0"))
 	defer server.Close()
+
 	if err := l.Append(t.Context(), server.Client(), server.URL+"/shop/db-1", cluster); err == nil {
 		t.Error("the Writer answered for another")
 	}
+
 	for range n {
 		if err := l.Append(t.Context(), server.Client(), server.URL+"/shop/db-0", cluster); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	content, err = os.ReadFile(name)
 	if err := errors.Join(err, w.Close()); err != nil {
 		t.Fatal(err)
@@ -73,10 +78,12 @@ func TestLedger_Discard(t *testing.T) {
 	if d := l.Downtime(); d != 0 {
 		t.Errorf("a downtime of %s in one cluster", d)
 	}
+
 	current := appendTo(t, &l, retained, "west", 2)
 	if l.CountIn(retained, "west") != 0 || l.CountIn(current, "west") != 2 {
 		t.Errorf("records of west: %d retained, %d current", l.CountIn(retained, "west"), l.CountIn(current, "west"))
 	}
+
 	l.Discard("west")
 	if err := verify(&l, appendTo(t, &l, retained, "east", 1)); err != nil {
 		t.Error(err)

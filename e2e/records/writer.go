@@ -48,10 +48,12 @@ func (w *Writer) lockAndCount() error {
 	if err := syscall.Flock(int(w.file.Fd()), syscall.LOCK_EX); err != nil {
 		return err
 	}
+
 	info, err := w.file.Stat()
 	if err != nil {
 		return err
 	}
+
 	w.count = int(info.Size() / recordLength)
 	dir, err := os.Open(filepath.Dir(w.file.Name()))
 	if err != nil {
@@ -74,6 +76,7 @@ func (w *Writer) Handler(id string) http.Handler {
 			http.Error(response, fmt.Sprintf("the body must have %d bytes", tokenLength), http.StatusBadRequest)
 			return
 		}
+
 		number, err := w.append(string(token))
 		if err != nil {
 			http.Error(response, err.Error(), http.StatusInternalServerError)

@@ -96,6 +96,7 @@ func (c *clusters) start() (stop func()) {
 		return true, &authenticationv1.TokenRequest{Status: authenticationv1.TokenRequestStatus{Token: "t",
 			ExpirationTimestamp: metav1.NewTime(time.Now().Add(time.Hour))}}, nil
 	})
+
 	c.server.PrependWatchReactor("pods", func(a clienttesting.Action) (bool, watch.Interface, error) {
 		node, _ := a.(clienttesting.WatchAction).GetWatchRestrictions().Fields.RequiresExactMatch("spec.nodeName")
 		w, err := c.server.Tracker().Watch(a.GetResource(), "")
@@ -104,6 +105,7 @@ func (c *clusters) start() (stop func()) {
 			return e, e.Object.(*corev1.Pod).Spec.NodeName == node
 		}), err
 	})
+
 	c.home = reflector.NewHome(reflector.HomeConfig{Client: c.server, Origin: "home", Rules: &c.rules,
 		Events: &record.FakeRecorder{}, Log: zap.NewNop()})
 	c.writeRules()
@@ -114,6 +116,7 @@ func (c *clusters) start() (stop func()) {
 			c.writeData(namespace, name)
 		}
 	}
+
 	ctx, cancel := context.WithCancel(c.Context())
 	var running sync.WaitGroup
 	for _, peer := range peerNames {
@@ -122,6 +125,7 @@ func (c *clusters) start() (stop func()) {
 		c.pairs[peer] = pair
 		running.Go(func() { pair.Run(ctx) })
 	}
+
 	running.Go(func() { c.home.Run(ctx) })
 	return func() {
 		cancel()
@@ -157,6 +161,7 @@ func (c *clusters) writeRules() {
 			snapshot.peerings[name].Status.OpenServices = v1alpha1.OpenServicesAll
 		}
 	}
+
 	for name, n := range c.namespaces {
 		var policies []*v1alpha1.OffloadPolicy
 		for i, p := range n.policies {
@@ -170,6 +175,7 @@ func (c *clusters) writeRules() {
 			if p.reflectAll {
 				o.Spec.Reflect = v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll, ConfigMaps: v1alpha1.ReflectAll}
 			}
+
 			for _, peer := range p.peers {
 				o.Spec.Peers = append(o.Spec.Peers, v1alpha1.PeerChoice{Name: peer})
 			}
@@ -177,6 +183,7 @@ func (c *clusters) writeRules() {
 		}
 		snapshot.sets[name] = policy.NewSet(policies, nil)
 	}
+
 	c.rules.current.Store(snapshot)
 	for _, namespace := range namespaceNames {
 		c.home.RulesChanged(namespace)
@@ -238,6 +245,7 @@ func (c *clusters) writePod(p *modelPod) {
 		}
 		container.EnvFrom = append(container.EnvFrom, from)
 	}
+
 	token := corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}}}}}
 	c.write("pods", &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: p.name, Namespace: p.namespace, Labels: map[string]string{"app": p.app}},
@@ -276,6 +284,7 @@ func (c *clusters) settle() {
 					state.Namespaces[namespace] = namespace
 				}
 			}
+
 			pair.Set(state)
 			synctest.Wait()
 			for _, namespace := range namespaceNames {

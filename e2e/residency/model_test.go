@@ -112,6 +112,7 @@ func (m *model) granted(namespace, peer, object string) bool {
 	case "networkpolicies/web", "ingresses/web":
 		return n.isOpenTo(peer)
 	}
+
 	used := m.anyPod(namespace, peer, func(pod *modelPod) bool { return m.selected(pod) && slices.Contains(pod.uses, object) })
 	return n.isOpenTo(peer) && !n.disabled[object] && (used || object == tlsKey || n.copiesAll(peer))
 }

@@ -30,6 +30,7 @@ func TestDataGoesOnlyWhereAllowed(t *testing.T) {
 				c := &clusters{T: t}
 				c.model = randomModel(r)
 				defer c.start()()
+
 				c.settle()
 				c.checkWrites()
 				had := c.checkObjects(nil, cases)
@@ -43,6 +44,7 @@ func TestDataGoesOnlyWhereAllowed(t *testing.T) {
 			})
 		})
 	}
+
 	for _, name := range []string{"refused pod", "running pod", "running against a rule", "granted", "kept",
 		"retained under an invalid rule", "withheld"} {
 		if cases[name] < 20 {
@@ -105,6 +107,7 @@ func (c *clusters) change(r *rand.Rand) string {
 		c.writePod(pod)
 		return fmt.Sprintf("create pod %+v", *pod)
 	}
+
 	return fmt.Sprintf("namespace %s: %+v", name, *n)
 }
 
@@ -116,6 +119,7 @@ func (c *clusters) checkWrites() {
 			if !ok {
 				continue
 			}
+
 			resource := a.GetResource().Resource
 			object := resource + "/" + write.GetObject().(metav1.Object).GetName()
 			data := resource == "pods" || resource == "ingresses" || slices.Contains(dataNames, object)
@@ -138,6 +142,7 @@ func (c *clusters) checkPods(cases map[string]int) {
 				c.Errorf("%s has %s of %s: %t, want %t", pod.peer, object, pod.namespace, has, pod.running)
 			}
 		}
+
 		switch {
 		case allowed:
 			cases["running pod"]++
@@ -168,6 +173,7 @@ func (c *clusters) checkObjects(had map[string]bool, cases map[string]int) map[s
 				cases[c.caseOf(namespace, peer, object, has[id])]++
 				present = slices.DeleteFunc(present, func(o string) bool { return o == object })
 			}
+
 			for _, object := range present {
 				_, name, _ := strings.Cut(object, "/")
 				if !c.anyPod(namespace, peer,
@@ -175,12 +181,14 @@ func (c *clusters) checkObjects(had map[string]bool, cases map[string]int) map[s
 					c.Errorf("%s has %s of %s", peer, object, namespace)
 				}
 			}
+
 			may := c.mayHave(namespace, peer, "services/web")
 			must := c.mustHave(namespace, peer, "services/web", false) || c.kept(namespace, peer, "services/web")
 			c.compare("the tenant namespace of "+namespace+" in "+peer, slices.Contains(access.Tenant, namespace), must, may)
 			c.compare("the packet filter's permission for "+namespace+" in "+peer, access.Reachable[namespace], must, may)
 		}
 	}
+
 	return has
 }
 

@@ -98,6 +98,7 @@ func (c admissionCluster) forbidLabel(t *testing.T, namespace string) (allow fun
 			Validations: []admissionv1.Validation{{Expression: "false"}},
 		}}, metav1.CreateOptions{})
 	noError(t, err)
+
 	_, err = api.ValidatingAdmissionPolicyBindings().Create(t.Context(), &admissionv1.ValidatingAdmissionPolicyBinding{ObjectMeta: meta,
 		Spec: admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: meta.Name, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
 	}, metav1.CreateOptions{})
@@ -106,6 +107,7 @@ func (c admissionCluster) forbidLabel(t *testing.T, namespace string) (allow fun
 		_, err := c.Kube.CoreV1().Namespaces().Patch(ctx, namespace, types.MergePatchType, []byte("{}"), metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}})
 		return deniedWith(err, meta.Name)
 	})
+
 	return func() {
 		noError(t, api.ValidatingAdmissionPolicyBindings().Delete(t.Context(), meta.Name, metav1.DeleteOptions{}))
 	}

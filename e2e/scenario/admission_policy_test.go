@@ -27,6 +27,7 @@ func (s *scenario) validatePods(name string, op admissionv1.OperationType, match
 	}, metav1.CreateOptions{})
 	s.must(err)
 	s.Cleanup(func() { s.must(api.ValidatingAdmissionPolicies().Delete(s.ctx, name, metav1.DeleteOptions{})) })
+
 	_, err = api.ValidatingAdmissionPolicyBindings().Create(s.ctx, &admissionv1.ValidatingAdmissionPolicyBinding{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec: admissionv1.ValidatingAdmissionPolicyBindingSpec{
@@ -34,6 +35,7 @@ func (s *scenario) validatePods(name string, op admissionv1.OperationType, match
 		},
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	s.Cleanup(func() {
 		// The test may have deleted the binding to lift the policy.
 		if err := api.ValidatingAdmissionPolicyBindings().Delete(s.ctx, name, metav1.DeleteOptions{}); !apierrors.IsNotFound(err) {

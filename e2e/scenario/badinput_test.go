@@ -44,6 +44,7 @@ func TestBadInput(t *testing.T) {
 	file := s.writeBadKubeconfig()
 	third := s.startBareCluster()
 	with := func(args ...string) []string { return append(args, "--kubeconfig", file) }
+
 	rows := map[string]badInput{
 		"unknown context": {with("peer", "--context", "nowhere", "--remote-context", west), 1,
 			[]string{`no context "nowhere"`, "Known contexts:", "Nothing was changed."}},
@@ -72,6 +73,7 @@ func TestBadInput(t *testing.T) {
 			[]string{"is not a percentage"}},
 		"unknown flag": {with("peer", "--context", east, "--remote-contxt", west), 2, []string{"unknown flag", "--help"}},
 	}
+
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) { s.withT(t).expectRejected(row) })
 	}
@@ -87,20 +89,24 @@ func (s *scenario) expectRejected(row badInput) {
 		s.must(err)
 		counts = append(counts, s.countWrites(cluster, "spillway"))
 	}
+
 	r := s.spillway(s.ctx, row.args...)
 	if r.code != row.code {
 		s.Errorf("exit code %d, want %d", r.code, row.code)
 	}
+
 	for _, part := range row.wantStderr {
 		if !strings.Contains(r.stderr, part) {
 			s.Errorf("stderr does not contain %q", part)
 		}
 	}
+
 	for _, line := range []string{"panic", "goroutine ", "%!"} {
 		if strings.Contains(r.stderr, line) {
 			s.Errorf("stderr has %q", line)
 		}
 	}
+
 	for _, w := range counts {
 		got, err := w.read(s.ctx)
 		s.must(err)
@@ -109,6 +115,7 @@ func (s *scenario) expectRejected(row badInput) {
 		}
 		s.must(w.cluster.checkUnchanged(s.ctx, before[w.cluster]))
 	}
+
 	if s.Failed() {
 		s.Logf("spillway %s: %s", strings.Join(row.args, " "), r)
 	}
@@ -122,6 +129,7 @@ func (s *scenario) writeBadKubeconfig() string {
 	closed := config.Clusters[west].DeepCopy()
 	closed.Server = "https://127.0.0.1:1"
 	config.Clusters["unreachable"] = closed
+
 	add := func(name, cluster, token string) {
 		config.AuthInfos[name] = &api.AuthInfo{Token: token}
 		config.Contexts[name] = &api.Context{Cluster: cluster, AuthInfo: name}
@@ -131,6 +139,7 @@ func (s *scenario) writeBadKubeconfig() string {
 	add("expired-home", east, s.expiredToken(s.consumer))
 	add("viewer", west, s.viewerToken(s.provider))
 	add("viewer-home", east, s.viewerToken(s.consumer))
+
 	path := filepath.Join(s.TempDir(), "kubeconfig")
 	s.must(clientcmd.WriteToFile(*config, path))
 	return path
@@ -144,6 +153,7 @@ func (s *scenario) expiredToken(cluster *testCluster) string {
 	block, _ := pem.Decode(text)
 	key, err := x509.ParseECPrivateKey(block.Bytes)
 	s.must(err)
+
 	valid := s.requestToken(cluster, "default")
 	parts := strings.Split(valid, ".")
 	payload, err := base64.RawURLEncoding.DecodeString(parts[1])
@@ -152,11 +162,13 @@ func (s *scenario) expiredToken(cluster *testCluster) string {
 	decoder := json.NewDecoder(bytes.NewReader(payload))
 	decoder.UseNumber()
 	s.must(decoder.Decode(&claims))
+
 	claims["iat"] = time.Now().Add(-time.Hour).Unix()
 	claims["nbf"] = time.Now().Add(-time.Hour).Unix()
 	claims["exp"] = time.Now().Add(-50 * time.Minute).Unix()
 	payload, err = json.Marshal(claims)
 	s.must(err)
+
 	signed := parts[0] + "." + base64.RawURLEncoding.EncodeToString(payload)
 	sum := sha256.Sum256([]byte(signed))
 	r, v, err := ecdsa.Sign(rand.Reader, key, sum[:])
@@ -183,6 +195,7 @@ func (s *scenario) viewerToken(cluster *testCluster) string {
 	rbac := cluster.Kube.RbacV1()
 	_, err := accounts.Create(s.ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
 	s.must(err)
+
 	_, err = rbac.ClusterRoles().Create(s.ctx, &rbacv1.ClusterRole{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Rules: []rbacv1.PolicyRule{
@@ -192,6 +205,7 @@ func (s *scenario) viewerToken(cluster *testCluster) string {
 		},
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	_, err = rbac.ClusterRoleBindings().Create(s.ctx, &rbacv1.ClusterRoleBinding{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name},
@@ -203,6 +217,7 @@ func (s *scenario) viewerToken(cluster *testCluster) string {
 		s.must(rbac.ClusterRoles().Delete(s.ctx, name, metav1.DeleteOptions{}))
 		s.must(accounts.Delete(s.ctx, name, metav1.DeleteOptions{}))
 	})
+
 	token := s.requestToken(cluster, name)
 	client, err := kubernetes.NewForConfig(cluster.restConfigAs(token))
 	s.must(err)

@@ -35,12 +35,14 @@ func BenchmarkMigratePlan(b *testing.B) {
 			b.Error(err)
 		}
 	}
+
 	workqueue.ParallelizeUntil(s.ctx, 4, 200, func(i int) {
 		ns := fmt.Sprint("plan-", i)
 		check(kube.CoreV1().Namespaces().Create(s.ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}}, create))
 		check(kube.CoreV1().ServiceAccounts(ns).Create(s.ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "app"}}, create))
 		check(kube.CoreV1().Services(ns).Create(s.ctx, &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "api"},
 			Spec: corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone}}, create))
+
 		for j := range 10 {
 			meta := metav1.ObjectMeta{Name: fmt.Sprint("app-", j), Labels: map[string]string{"app": fmt.Sprint(j)}}
 			spec := corev1.PodSpec{ServiceAccountName: "app", Containers: []corev1.Container{
@@ -52,10 +54,12 @@ func BenchmarkMigratePlan(b *testing.B) {
 			check(kube.CoreV1().Pods(ns).Create(s.ctx, &corev1.Pod{ObjectMeta: meta, Spec: spec}, create))
 		}
 	})
+
 	start := time.Now()
 	if result := s.spillway(s.ctx, "migrate", "plan", "--context", east, "--to", west); result.code != 0 {
 		b.Fatal(result)
 	}
+
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(time.Since(start).Seconds(), "plan-s")
 }

@@ -99,5 +99,6 @@ func (s *scenario) evictTwins(app string) (evicted int, lastErr error) {
 		}
 		evicted++
 	}
+
 	return evicted, lastErr
 }

@@ -24,6 +24,7 @@ func TestClockSkew(t *testing.T) {
 			s := s.withT(t)
 			s.must(s.consumer.spillwayd.Stop(s.ctx))
 			t.Cleanup(func() { s.ensureSpillwaydRunning(s.consumer) })
+
 			kubeconfig, err := s.consumer.InstallSpillway(s.ctx)
 			s.must(err)
 			skewed, err := s.lab.Start(s.ctx, lab.Process{
@@ -34,6 +35,7 @@ func TestClockSkew(t *testing.T) {
 			})
 			s.must(err)
 			t.Cleanup(func() { s.must(skewed.Stop(context.Background())) })
+
 			s.eventually(shortTimeout, "spillwayd's clock is skewed",
 				func(context.Context) error { return checkClockSkew(skewed.Log(), ahead) })
 			s.testIgnoresSIGTERM(8)
@@ -48,6 +50,7 @@ func checkClockSkew(log string, want time.Duration) error {
 		return err
 	}
 	defer file.Close()
+
 	var line struct{ Time time.Time }
 	if err := json.NewDecoder(file).Decode(&line); err != nil {
 		return err

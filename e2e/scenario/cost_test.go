@@ -31,10 +31,12 @@ func (s *scenario) awaitCostCheckpoint(pods int, currency string) {
 		if err != nil {
 			return err
 		}
+
 		checkpoint, err := meter.DecodeCheckpoint(stored)
 		if err != nil {
 			return err
 		}
+
 		for _, c := range checkpoint.Counters {
 			if c.Namespace == s.ns && c.Resource == cost.CPU && c.Currency == currency && math.Round(c.Amount/cpuPerPod) == float64(pods) {
 				return nil
@@ -96,11 +98,13 @@ func (s *scenario) scrapeSum(ctx context.Context, name string, labels map[string
 	if err != nil {
 		return 0, err
 	}
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(response.Body)
 	for _, m := range families[name].GetMetric() {

@@ -23,12 +23,14 @@ func TestCredential(t *testing.T) {
 	s.createRemoteDeployment("web", 3)
 	s.eventually(shortTimeout, "the Deployment runs", func(ctx context.Context) error { return s.checkReplicas(ctx, "web", 3) })
 	core := s.provider.Kube.CoreV1()
+
 	t.Run("DeletedAtHome", func(t *testing.T) {
 		s.withT(t).testLockout(v1alpha1.ReasonCredentialMissing, true, func() {
 			s.must(s.consumer.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace).Delete(s.ctx, "peering-"+west, metav1.DeleteOptions{}))
 			s.must(s.consumer.spillwayd.Restart())
 		})
 	})
+
 	t.Run("DeletedAtProvider", func(t *testing.T) {
 		s.withT(t).testLockout(v1alpha1.ReasonCredentialRejected, true, func() {
 			// Kubernetes deletes their tokens. The order matters: once the renewal token is gone, spillwayd recreates
@@ -38,6 +40,7 @@ func TestCredential(t *testing.T) {
 			}
 		})
 	})
+
 	t.Run("PeeringDeletedAtProvider", func(t *testing.T) {
 		s.withT(t).testLockout(v1alpha1.ReasonCredentialRejected, false, func() {
 			s.must(s.provider.Peerings.Delete(s.ctx, east, metav1.DeleteOptions{}))
@@ -59,6 +62,7 @@ func (s *scenario) testLockout(reason string, twinsStay bool, action func()) {
 	before, err := s.listTwins(s.ctx)
 	s.must(err)
 	action()
+
 	s.eventually(shortTimeout, "home reports the reason", func(ctx context.Context) error {
 		p, err := s.consumer.Peerings.Get(ctx, west, getOptions())
 		if err != nil {
@@ -69,6 +73,7 @@ func (s *scenario) testLockout(reason string, twinsStay bool, action func()) {
 		}
 		return nil
 	})
+
 	s.eventually(shortTimeout, "the node is NotReady",
 		func(ctx context.Context) error { return s.checkNodeReady(ctx, corev1.ConditionFalse) })
 	s.ensurePeered()
@@ -79,6 +84,7 @@ func (s *scenario) testLockout(reason string, twinsStay bool, action func()) {
 		})
 		return
 	}
+
 	s.eventually(shortTimeout, "all pods run, each with one twin", func(ctx context.Context) error {
 		for _, pod := range pods {
 			current, err := s.getPod(ctx, pod.Name)
@@ -92,8 +98,10 @@ func (s *scenario) testLockout(reason string, twinsStay bool, action func()) {
 				return err
 			}
 		}
+
 		return s.checkOneTwinEach(ctx, pods)
 	})
+
 	for i := range before {
 		s.must(s.checkTwinUntouched(s.ctx, &before[i]))
 	}

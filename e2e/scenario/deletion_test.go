@@ -38,6 +38,7 @@ func (s *scenario) testIgnoresSIGTERM(grace int64) {
 	_, twin := s.awaitRunning("stubborn")
 	start := time.Now()
 	s.deletePod("stubborn", metav1.DeleteOptions{})
+
 	s.eventually(shortTimeout, "the local pod is deleted", func(ctx context.Context) error {
 		err := s.checkPodGone(ctx, "stubborn")
 		if err == nil {
@@ -45,6 +46,7 @@ func (s *scenario) testIgnoresSIGTERM(grace int64) {
 		}
 		return err
 	})
+
 	elapsed := time.Since(start)
 	earliest := time.Duration(grace-1) * time.Second
 	if elapsed < earliest {
@@ -65,6 +67,7 @@ func (s *scenario) checkTwinTerminated(ctx context.Context, twin *corev1.Pod) er
 	if current.UID == twin.UID && current.Status.Phase != corev1.PodSucceeded && current.Status.Phase != corev1.PodFailed {
 		return fmt.Errorf("its twin %s/%s is still %s", current.Namespace, current.Name, current.Status.Phase)
 	}
+
 	return nil
 }
 
@@ -74,6 +77,7 @@ func (s *scenario) testFinalizerOnTwin() {
 	_, twin := s.awaitRunning("held")
 	s.setTwinFinalizers(twin, "example.org/hold")
 	s.deletePod("held", metav1.DeleteOptions{})
+
 	s.eventually(shortTimeout, "the twin is terminating", func(ctx context.Context) error {
 		current, err := s.provider.Kube.CoreV1().Pods(twin.Namespace).Get(ctx, twin.Name, getOptions())
 		if err == nil && current.DeletionTimestamp == nil {
@@ -81,11 +85,13 @@ func (s *scenario) testFinalizerOnTwin() {
 		}
 		return err
 	})
+
 	framework.Consistently(s, 5*time.Second, "the local pod remains", func(ctx context.Context) error {
 		_, err := s.getPod(ctx, "held")
 		return err
 	})
 	s.setTwinFinalizers(twin)
+
 	s.eventually(shortTimeout, "the pod and its twin are deleted", func(ctx context.Context) error {
 		if err := s.checkTwinGone(ctx, twin); err != nil {
 			return err
@@ -133,6 +139,7 @@ func TestPodDeletion_RealNodes(t *testing.T) {
 	if missing := realnode.Preflight(); len(missing) > 0 {
 		t.Skip(strings.Join(missing, "\n"))
 	}
+
 	t.Parallel()
 	w, err := newFixture(t.Context(), []lab.ClusterOptions{{Name: east, Simulated: []lab.NodeGroup{{Count: 1}}}, {Name: west, Real: 1}})
 	if err != nil {
@@ -143,6 +150,7 @@ func TestPodDeletion_RealNodes(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	s := newScenarioOn(t, w)
 	t.Run("IgnoresSIGTERM", func(t *testing.T) { s.withT(t).testIgnoresSIGTERM(6) })
 	t.Run("ForceDelete", func(t *testing.T) { s.withT(t).testForceDelete() })

@@ -39,6 +39,7 @@ func TestDisruptions(t *testing.T) {
 		spec.Template.Spec = remoteSpec()
 		withShortTolerations(&spec.Template.Spec)
 	})
+
 	s.awaitAllRunning()
 	// The storm precedes any cut of the link. A twin that disappears while its watch is down is recreated instead.
 	t.Run("EvictionStorm", func(t *testing.T) { s.withT(t).testEvictionStorm() })
@@ -77,18 +78,22 @@ func (s *scenario) checkAllRunning(ctx context.Context) (map[types.UID]types.UID
 	if want := int(deploymentReplicas()) + statefulSetReplicas; len(pods) != want {
 		return nil, fmt.Errorf("found %d pods, want %d", len(pods), want)
 	}
+
 	for i := range pods {
 		if err := checkReady(&pods[i]); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := s.checkOneTwinEach(ctx, pods); err != nil {
 		return nil, err
 	}
+
 	twins, err := s.listTwins(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	out := map[types.UID]types.UID{}
 	for i := range twins {
 		if err := checkReady(&twins[i]); err != nil {
@@ -109,6 +114,7 @@ func (s *scenario) testNodeDeleted() {
 			s.Cleanup(func() { s.must(link.Restore()) })
 			s.must(link.Cut(lab.Refuse))
 		}
+
 		old, err := s.getVirtualNode(s.ctx)
 		s.must(err)
 		s.must(s.consumer.Kube.CoreV1().Nodes().Delete(s.ctx, nodeName, metav1.DeleteOptions{}))
@@ -120,6 +126,7 @@ func (s *scenario) testNodeDeleted() {
 			if err != nil {
 				return err
 			}
+
 			csiNode, err := s.consumer.Kube.StorageV1().CSINodes().Get(ctx, nodeName, getOptions())
 			if err == nil && (len(csiNode.OwnerReferences) != 1 || csiNode.OwnerReferences[0].UID != node.UID) {
 				return fmt.Errorf("its CSINode has the owners %v", csiNode.OwnerReferences)
@@ -127,6 +134,7 @@ func (s *scenario) testNodeDeleted() {
 			return err
 		})
 	}
+
 	s.must(link.Restore())
 	s.eventually(shortTimeout, "the node is Ready", func(ctx context.Context) error { return s.checkNodeReady(ctx, corev1.ConditionTrue) })
 	if current := s.awaitAllRunning(); !maps.Equal(before, current) {
@@ -144,6 +152,7 @@ func (s *scenario) testEvictionStorm() {
 			ObjectMeta: metav1.ObjectMeta{Name: twin.Name, Namespace: twin.Namespace},
 		}))
 	}
+
 	s.eventually(shortTimeout, "each pod has an Event", func(ctx context.Context) error {
 		return s.checkAllHaveEvent(ctx, slices.Collect(maps.Keys(before)), "DisruptedAtProvider")
 	})
@@ -160,6 +169,7 @@ func (s *scenario) checkAllHaveEvent(ctx context.Context, pods []types.UID, reas
 	if err != nil {
 		return err
 	}
+
 	hasEvent := map[types.UID]bool{}
 	others := map[types.UID][]string{}
 	for _, e := range events.Items {
@@ -168,6 +178,7 @@ func (s *scenario) checkAllHaveEvent(ctx context.Context, pods []types.UID, reas
 		}
 		others[e.InvolvedObject.UID] = append(others[e.InvolvedObject.UID], e.Reason+": "+e.Message)
 	}
+
 	for _, uid := range pods {
 		if !hasEvent[uid] {
 			return fmt.Errorf("%d of %d pods have an Event %s, not %s, which has %q", len(hasEvent), len(pods), reason, uid, others[uid])
@@ -185,6 +196,7 @@ func (s *scenario) testRestoredFromBackup(cluster *testCluster) {
 	for _, uid := range deleted {
 		s.deleteByUID(uid)
 	}
+
 	s.expectTwinsKept("after the backup", old, s.awaitAllRunning(), deleted)
 	s.advanceResourceVersion(cluster) // otherwise resource versions would quickly catch up after the restore
 	s.must(cluster.RestoreBackup(s.ctx))
@@ -203,6 +215,7 @@ func (s *scenario) expectTwinsKept(when string, old, current map[types.UID]types
 		if current[local] == twin || slices.Contains(deleted, local) {
 			continue
 		}
+
 		s.Errorf("%s: pod %s had the twin %s and has %q", when, local, twin, current[local])
 		for cluster, uid := range map[*testCluster]types.UID{s.consumer: local, s.provider: twin} {
 			events, err := cluster.Kube.CoreV1().Events(metav1.NamespaceAll).List(s.ctx,
@@ -253,6 +266,7 @@ func (s *scenario) testProviderNodeDies() {
 			dead = node
 		}
 	}
+
 	s.must(s.provider.Kill(s.ctx, dead))
 	s.Cleanup(func() { s.must(s.provider.Restart(s.ctx, dead)) })
 	s.eventually(longTimeout, fmt.Sprintf("the %d pods on the dead node have an Event", len(podsByNode[dead])),
@@ -272,6 +286,7 @@ func (s *scenario) restartProviderNode(name string) {
 	s.Helper()
 	s.cordonProvider(true, name)
 	defer s.cordonProvider(false, name)
+
 	s.must(s.provider.Restart(s.ctx, name))
 	s.eventually(longTimeout, "the node controller has seen that "+name+" is back", func(ctx context.Context) error {
 		node, err := s.provider.Kube.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
@@ -290,6 +305,7 @@ func (s *scenario) checkStatefulSetIdentity(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	hasTwin := map[string]bool{}
 	for _, twin := range twins {
 		if hasTwin[twin.Name] {
@@ -297,6 +313,7 @@ func (s *scenario) checkStatefulSetIdentity(ctx context.Context) error {
 		}
 		hasTwin[twin.Name] = true
 	}
+
 	for i := range statefulSetReplicas {
 		pod, err := s.getPod(ctx, fmt.Sprintf("db-%d", i))
 		if apierrors.IsNotFound(err) {
@@ -309,5 +326,6 @@ func (s *scenario) checkStatefulSetIdentity(ctx context.Context) error {
 			return fmt.Errorf("%s waits for a twin that is gone", pod.Name)
 		}
 	}
+
 	return nil
 }

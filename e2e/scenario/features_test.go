@@ -149,6 +149,7 @@ func (s *scenario) testPodLevelRequestsUnderDefaults() {
 		_, err := s.provider.Peerings.Patch(s.ctx, east, types.MergePatchType, patch, metav1.PatchOptions{})
 		s.must(err)
 	}
+
 	awaitDefault := func(cpu string) {
 		remote := s.awaitTenantNamespace(s.ns)
 		s.eventually(shortTimeout, "containers in the peer request "+cpu+" by default", func(ctx context.Context) error {
@@ -161,6 +162,7 @@ func (s *scenario) testPodLevelRequestsUnderDefaults() {
 			return err
 		})
 	}
+
 	setLimit(`{"cpu":"8","memory":"8Gi"}`)
 	s.Cleanup(func() {
 		setLimit("null")
@@ -188,6 +190,7 @@ func (s *scenario) testDroppedFields() {
 			s.Errorf("pod %s has a twin: %v", name, twin.Spec)
 		}
 	}
+
 	s.createPod(s.remotePod("hostname", s.withSpec(`hostnameOverride: db`)))
 	s.awaitRunning("hostname")
 	s.eventually(shortTimeout, "the dropped host name is an Event", func(ctx context.Context) error {
@@ -206,6 +209,7 @@ reinvocationPolicy: Never
 matchConstraints:
   namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: `+namespace+`}}
   resourceRules: [{operations: [CREATE], apiGroups: [""], apiVersions: [v1], resources: [pods]}]`), &policy.Spec))
+
 	for field, path := range map[string]string{
 		"hostUsers": "hostUsers", "resources": "resources", "volumes": "volumes", "hostnameOverride": "hostnameOverride",
 		"containers[0].restartPolicyRules": "containers/0/restartPolicyRules",
@@ -217,6 +221,7 @@ matchConstraints:
 			},
 		})
 	}
+
 	api := s.provider.Kube.AdmissionregistrationV1()
 	_, err := api.MutatingAdmissionPolicies().Create(s.ctx, policy, metav1.CreateOptions{})
 	s.must(err)
@@ -226,6 +231,7 @@ matchConstraints:
 	}, metav1.CreateOptions{})
 	s.must(err)
 	s.Cleanup(func() { s.must(api.MutatingAdmissionPolicyBindings().Delete(s.ctx, name, metav1.DeleteOptions{})) })
+
 	probe := s.fakeTwin("probe", s.consumer.id)
 	probe.Spec.HostUsers = new(false)
 	s.eventually(shortTimeout, "the provider drops fields", func(ctx context.Context) error {

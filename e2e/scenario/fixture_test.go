@@ -79,12 +79,14 @@ func newFixture(ctx context.Context, clusters []lab.ClusterOptions) (w *fixture,
 			w = nil
 		}
 	}()
+
 	if w.binDir, err = lab.BuildSpillway(ctx, os.Stderr); err != nil {
 		return w, err
 	}
 	if w.lab, err = lab.Up(ctx, lab.Options{Clusters: clusters, Audit: true, Progress: os.Stderr}); err != nil {
 		return w, err
 	}
+
 	var testClusters []*testCluster
 	for _, c := range w.lab.Clusters() {
 		started, err := startCluster(ctx, w, c)
@@ -93,6 +95,7 @@ func newFixture(ctx context.Context, clusters []lab.ClusterOptions) (w *fixture,
 		}
 		testClusters = append(testClusters, started)
 	}
+
 	w.consumer = testClusters[0]
 	w.provider = testClusters[1]
 	w.extraProviders = testClusters[2:]
@@ -104,19 +107,23 @@ func startCluster(ctx context.Context, w *fixture, c *lab.Cluster) (*testCluster
 	if err != nil {
 		return nil, err
 	}
+
 	s := &testCluster{ClusterClients: base}
 	if s.id, err = peeringclient.OwnID(ctx, s.Kube); err != nil {
 		return nil, err
 	}
+
 	kubeconfig, err := c.InstallSpillway(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	// Not 127.0.0.1, where a client could take the port while spillwayd restarts.
 	listener, err := net.Listen("tcp", "127.0.48.1:0")
 	if err != nil {
 		return nil, err
 	}
+
 	address := listener.Addr().String()
 	_ = listener.Close()
 	s.metricsURL = "http://" + address + "/metrics"
@@ -184,6 +191,7 @@ func (w *fixture) spillway(ctx context.Context, args ...string) cliResult {
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+w.lab.Kubeconfig())
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
+
 	start := time.Now()
 	err := cmd.Run()
 	r := cliResult{code: cmd.ProcessState.ExitCode(), stdout: stdout.String(), stderr: stderr.String(), took: time.Since(start)}

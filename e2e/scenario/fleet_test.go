@@ -136,14 +136,17 @@ func (s *scenario) checkClusterProfile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	version, err := s.provider.Kube.Discovery().ServerVersion()
 	if err != nil {
 		return err
 	}
+
 	data, err := s.consumer.Kube.Discovery().RESTClient().Get().AbsPath(profilePath).Do(ctx).Raw()
 	if err != nil {
 		return err
 	}
+
 	var profile struct {
 		metav1.ObjectMeta `json:"metadata"`
 		Status            struct {
@@ -152,9 +155,11 @@ func (s *scenario) checkClusterProfile(ctx context.Context) error {
 			Properties []struct{ Name, Value string }
 		}
 	}
+
 	if err := json.Unmarshal(data, &profile); err != nil {
 		return err
 	}
+
 	status := profile.Status
 	if !metav1.IsControlledBy(&profile, peering) || profile.Labels["x-k8s.io/cluster-manager"] != "spillway" ||
 		status.Version.Kubernetes != version.GitVersion || len(status.Properties) == 0 || status.Properties[0].Value != s.provider.id ||

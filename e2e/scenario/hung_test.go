@@ -89,6 +89,7 @@ func (s *scenario) checkQuotaUsage(ctx context.Context, cluster *testCluster) er
 	if err != nil {
 		return err
 	}
+
 	for _, q := range quotas.Items {
 		pods, err := cluster.Kube.CoreV1().Pods(q.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
@@ -98,5 +99,6 @@ func (s *scenario) checkQuotaUsage(ctx context.Context, cluster *testCluster) er
 			return fmt.Errorf("the quota of %s counts %d pods, and there are %d", q.Namespace, counted, len(pods.Items))
 		}
 	}
+
 	return nil
 }

@@ -98,6 +98,7 @@ func (s *scenario) expectNoExternalNameBackends(remote, class string) {
 		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: externalName},
 			Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "db.example.com"}}
 	}
+
 	ingressTo := func(name, service string) *networkingv1.Ingress {
 		return &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: networkingv1.IngressSpec{
 			IngressClassName: &class,
@@ -105,9 +106,11 @@ func (s *scenario) expectNoExternalNameBackends(remote, class string) {
 				Port: networkingv1.ServiceBackendPort{Number: 80}}},
 		}}
 	}
+
 	tenant := s.asTenant()
 	_, err := tenant.CoreV1().Services(remote).Create(s.ctx, externalName("db"), metav1.CreateOptions{})
 	s.must(err)
+
 	// admission must observe the Service first
 	s.eventually(shortTimeout, "an Ingress to an ExternalName Service is rejected", func(ctx context.Context) error {
 		_, err := tenant.NetworkingV1().Ingresses(remote).Create(ctx, ingressTo("late", "db"),
@@ -117,6 +120,7 @@ func (s *scenario) expectNoExternalNameBackends(remote, class string) {
 		}
 		return nil
 	})
+
 	spillwayd := s.asProviderAccount("spillway-system:spillwayd") // exempt from the admission policies
 	_, err = spillwayd.NetworkingV1().Ingresses(remote).Create(s.ctx, ingressTo("early", "cache"), metav1.CreateOptions{})
 	s.must(err)
@@ -128,6 +132,7 @@ func (s *scenario) expectNoExternalNameBackends(remote, class string) {
 		}
 		return nil
 	})
+
 	_, err = spillwayd.CoreV1().Services(remote).Create(s.ctx, externalName("cache"), metav1.CreateOptions{})
 	s.must(err)
 	s.eventually(shortTimeout, "the Ingress to an ExternalName Service is deleted", func(ctx context.Context) error {

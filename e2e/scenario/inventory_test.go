@@ -30,12 +30,14 @@ func (s *testCluster) takeInventory(ctx context.Context) (inventory, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// This configuration has webhooks only while there are tenants, so peering changes its generation. Compare the
 	// number of webhooks instead.
 	shares, err := s.Kube.AdmissionregistrationV1().ValidatingWebhookConfigurations().Get(ctx, v1alpha1.WebhookName, getOptions())
 	if err != nil {
 		return nil, err
 	}
+
 	out["validatingwebhookconfigurations /"+shares.Name] = fmt.Sprintf("uid %s, %d webhooks", shares.UID, len(shares.Webhooks))
 	return out, nil
 }
@@ -57,28 +59,34 @@ func (s *testCluster) eachObject(ctx context.Context, options metav1.ListOptions
 	if err != nil {
 		return err
 	}
+
 	resources, err := discovery.ServerPreferredResources(s.Kube.Discovery())
 	if err != nil {
 		return err
 	}
+
 	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list"}}, resources) {
 		group, err := schema.ParseGroupVersion(list.GroupVersion)
 		if err != nil {
 			return err
 		}
+
 		for _, r := range list.APIResources {
 			if r.Name == "events" || r.Name == "componentstatuses" {
 				continue
 			}
+
 			found, err := client.Resource(group.WithResource(r.Name)).List(ctx, options)
 			if err != nil {
 				return fmt.Errorf("list %s: %w", r.Name, err)
 			}
+
 			for i := range found.Items {
 				visit(r.Name, &found.Items[i])
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -92,6 +100,7 @@ func diffInventories(a, b inventory) []string {
 			out = append(out, "~ "+name+": "+a[name]+" → "+b[name])
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(b)) {
 		if a[name] == "" {
 			out = append(out, "+ "+name)
@@ -122,10 +131,12 @@ func (s *testCluster) checkClean(ctx context.Context) error {
 		}
 		found = append(found, marked...)
 	}
+
 	all, err := s.takeInventory(ctx)
 	if err != nil {
 		return err
 	}
+
 	// the policy webhook exists without any peering
 	delete(all, "secrets "+v1alpha1.SystemNamespace+"/"+v1alpha1.WebhookName)
 	for name := range all {
@@ -134,6 +145,7 @@ func (s *testCluster) checkClean(ctx context.Context) error {
 			found = append(found, name)
 		}
 	}
+
 	if len(found) > 0 {
 		slices.Sort(found)
 		return fmt.Errorf("cluster %s still has:\n%s", s.Name(), strings.Join(slices.Compact(found), "\n"))

@@ -24,10 +24,12 @@ func TestJobPodEvicted(t *testing.T) {
 	if len(pod.Finalizers) == 0 {
 		t.Fatalf("pod %s has no finalizer, so the test would prove nothing", name)
 	}
+
 	s.must(eviction.Evict(s.ctx, s.consumer.Kube, pod, nil))
 	s.eventually(shortTimeout, "the pod and its twin are gone", func(ctx context.Context) error {
 		return errors.Join(s.checkPodGone(ctx, name), s.checkTwinGone(ctx, twin))
 	})
+
 	s.eventually(shortTimeout, "a replacement runs", func(ctx context.Context) error {
 		pods, err := s.listJobPods(ctx, "away")
 		if err != nil || len(pods) != 1 {
@@ -35,6 +37,7 @@ func TestJobPodEvicted(t *testing.T) {
 		}
 		return checkReady(&pods[0])
 	})
+
 	job, err := s.consumer.Kube.BatchV1().Jobs(s.ns).Get(s.ctx, "away", getOptions())
 	s.must(err)
 	for _, c := range job.Status.Conditions {

@@ -108,6 +108,7 @@ func (s *scenario) checkSettled(ctx context.Context, deletedByTest map[string]bo
 	if err := errors.Join(s.checkReplicas(ctx, "steady", steadyPods), s.checkReplicas(ctx, "wave", wavePods/2)); err != nil {
 		return err
 	}
+
 	for i := range jobCount {
 		job, err := s.consumer.Kube.BatchV1().Jobs(s.ns).Get(ctx, fmt.Sprintf("job-%d", i), getOptions())
 		if err != nil {
@@ -118,6 +119,7 @@ func (s *scenario) checkSettled(ctx context.Context, deletedByTest map[string]bo
 				jobCompletions, job.Status.Failed)
 		}
 	}
+
 	pods, err := s.listPods(ctx)
 	if err != nil {
 		return err
@@ -125,6 +127,7 @@ func (s *scenario) checkSettled(ctx context.Context, deletedByTest map[string]bo
 	if want := steadyPods + wavePods/2 + jobCount*jobCompletions + barePods - len(deletedByTest); len(pods) != want {
 		return fmt.Errorf("%d pods, want %d%s", len(pods), want, s.describeTerminating(ctx, pods))
 	}
+
 	for i := range pods {
 		if err := checkReady(&pods[i]); err != nil && pods[i].Status.Phase != corev1.PodSucceeded {
 			return err
@@ -140,6 +143,7 @@ func (s *scenario) describeTerminating(ctx context.Context, pods []corev1.Pod) s
 		if pod.DeletionTimestamp == nil {
 			continue
 		}
+
 		text += fmt.Sprintf("\npod %s (%s, %s) has deletionTimestamp %s, now %s", pod.Name, pod.UID, pod.Status.Phase,
 			pod.DeletionTimestamp.Format(time.TimeOnly), time.Now().Format(time.TimeOnly))
 		if twin, err := s.getTwin(ctx, pod.UID); err != nil {
@@ -148,6 +152,7 @@ func (s *scenario) describeTerminating(ctx context.Context, pods []corev1.Pod) s
 			text += fmt.Sprintf("; its twin is %s, deletionTimestamp %v", twin.Status.Phase, twin.DeletionTimestamp)
 		}
 	}
+
 	return text
 }
 
@@ -157,10 +162,12 @@ func (s *scenario) checkOneTwinEach(ctx context.Context, pods []corev1.Pod) erro
 	if err != nil {
 		return err
 	}
+
 	count := map[types.UID]int{}
 	for i := range all {
 		count[originUID(&all[i])]++
 	}
+
 	var problems []string
 	for i := range pods {
 		if n := count[pods[i].UID]; n != 1 {
@@ -168,12 +175,14 @@ func (s *scenario) checkOneTwinEach(ctx context.Context, pods []corev1.Pod) erro
 		}
 		delete(count, pods[i].UID)
 	}
+
 	for i := range all {
 		if twin := &all[i]; count[originUID(twin)] > 0 {
 			problems = append(problems, fmt.Sprintf("twin %s has no pod: %s on node %q, deletionTimestamp %v, grace period %d",
 				twin.Name, twin.Status.Phase, twin.Spec.NodeName, twin.DeletionTimestamp, ptr.Deref(twin.DeletionGracePeriodSeconds, -1)))
 		}
 	}
+
 	if len(problems) > 0 {
 		return errors.New(strings.Join(problems, "\n"))
 	}
@@ -214,21 +223,25 @@ func (s *scenario) recordPods(cluster *testCluster, namespace string, origin fun
 func (recorder *podRecorder) observe(before, current *corev1.Pod, origin func(*corev1.Pod) types.UID) {
 	recorder.mu.Lock()
 	defer recorder.mu.Unlock()
+
 	if before != nil && (current == nil || current.UID != before.UID) {
 		recorder.records[before.UID].gone = true
 	}
 	if current == nil {
 		return
 	}
+
 	record := recorder.records[current.UID]
 	if record == nil {
 		record = &podRecord{name: current.Name, app: current.Labels["app"], origin: origin(current)}
 		recorder.records[current.UID] = record
 	}
+
 	phase := current.Status.Phase
 	if len(record.phases) == 0 || record.phases[len(record.phases)-1] != phase {
 		record.phases = append(record.phases, phase)
 	}
+
 	record.ran = record.ran || phase == corev1.PodRunning
 	record.failed = record.failed || phase == corev1.PodFailed
 	if current.DeletionTimestamp != nil && !record.deletionRequested {
@@ -263,6 +276,7 @@ func (s *scenario) expectValidHistory(local, remote *podRecorder, deletedByTest 
 		if other, twice := byName[record.name]; twice {
 			s.Errorf("pod %s existed twice: %+v and %+v", record.name, other, record)
 		}
+
 		byName[record.name] = record
 		deleted[record.origin] = record.deletionRequested || record.gone
 		switch {
@@ -271,14 +285,17 @@ func (s *scenario) expectValidHistory(local, remote *podRecorder, deletedByTest 
 		case strings.HasPrefix(record.name, "job-"):
 			workers++
 		}
+
 		if mayBeDeleted := record.app == "wave" || deletedByTest[record.name]; (record.deletionRequested || record.gone) && !mayBeDeleted {
 			s.Errorf("pod %s was deleted unexpectedly: %+v", record.name, record)
 		}
 	}
+
 	if steady != steadyPods || workers != jobCount*jobCompletions {
 		s.Errorf("there were %d pods of Deployment steady and %d of Jobs, want %d and %d", steady, workers, steadyPods,
 			jobCount*jobCompletions)
 	}
+
 	ran := map[types.UID]podRecord{}
 	for _, record := range remote.snapshot() {
 		if record.failed {
@@ -290,6 +307,7 @@ func (s *scenario) expectValidHistory(local, remote *podRecorder, deletedByTest 
 		if other, twice := ran[record.origin]; twice {
 			s.Errorf("pod %s ran as two twins: %+v and %+v", record.name, other, record)
 		}
+
 		ran[record.origin] = record
 		if (record.deletionRequested || record.gone) && !deleted[record.origin] {
 			s.Errorf("the twin of pod %s was deleted although the pod was not: %+v", record.name, record)

@@ -80,6 +80,7 @@ func (s *scenario) testScaledToZero() {
 	s.must(s.scale("night", 0))
 	s.awaitMigrationMessage("night", "no pods now")
 	s.setSoak("night", time.Second)
+
 	framework.Consistently(s, 3*time.Second, "the Migration waits", func(ctx context.Context) error {
 		m, err := s.migrations().Get(ctx, "night", getOptions())
 		if err == nil && m.Status.Phase == v1alpha1.MigrationCompleted {
@@ -87,6 +88,7 @@ func (s *scenario) testScaledToZero() {
 		}
 		return err
 	})
+
 	s.must(s.scale("night", 4))
 	s.awaitMigrationResult("night", v1alpha1.MigrationCompleted)
 	s.awaitPlacement(history, "night", 0, 4)
@@ -118,6 +120,7 @@ func (s *scenario) testBlockedInOtherNamespace() {
 	stop, err := framework.HangEvictions(s.ctx, s.consumer.Kube, other.ns)
 	s.Cleanup(func() { s.must(stop()) })
 	s.must(err)
+
 	toWest := v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}}
 	other.migrateWorkloads("stuck", selectDeployment("stuck"), toWest)
 	other.awaitMigrationMessage("stuck", "1 of 4 pods are Ready in west") // the pod that it replaces cannot be evicted
@@ -135,6 +138,7 @@ func (s *scenario) testRollbackOfBrokenRollout() {
 	s.awaitPlacement(history, "shop", 0, replicas)
 	s.rejectPods("shop")
 	history.TrackMinReady("shop")
+
 	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Patch(s.ctx, "shop", types.StrategicMergePatchType,
 		[]byte(`{"spec":{"template":{"metadata":{"annotations":{"version":"2"}}}}}`), metav1.PatchOptions{})
 	s.must(err)
@@ -144,9 +148,11 @@ func (s *scenario) testRollbackOfBrokenRollout() {
 		}
 		return nil
 	})
+
 	if r := s.spillway(s.ctx, "migrate", "rollback", "shop", "--context", east, "-n", s.ns); r.code != 0 {
 		s.Fatalf("rollback: %s", r)
 	}
+
 	s.awaitMigrationPhase("shop", v1alpha1.MigrationRolledBack)
 	s.awaitPlacement(history, "shop", replicas, 0)
 	if minReady := history.MinReady("shop"); minReady < replicas-1 { // the rollout strategy allows one unavailable pod

@@ -94,12 +94,14 @@ func (s *scenario) expectCLIRefuses(args, want []string) {
 	if slices.Contains(args, "--http") || slices.Contains(args, "--prometheus") {
 		runs = runs[1:]
 	}
+
 	for _, extra := range runs {
 		all := slices.Concat([]string{"migrate"}, args, []string{"-n", s.ns, "--context", east}, extra)
 		r := s.spillway(s.ctx, all...)
 		if r.code == 0 {
 			s.Errorf("spillway %s succeeded, want it refused: %s", strings.Join(all, " "), r)
 		}
+
 		for _, word := range want {
 			if !strings.Contains(strings.ToLower(r.stdout+r.stderr), word) {
 				s.Errorf("spillway %s does not name %q: %s", strings.Join(all, " "), word, r)
@@ -122,12 +124,14 @@ func (s *scenario) expectControllerRefuses(name string, spec v1alpha1.MigrationS
 		}
 		return err
 	})
+
 	s.Logf("%s: %s", name, m.Status.Message)
 	for _, word := range want {
 		if !strings.Contains(strings.ToLower(m.Status.Message), word) {
 			s.Errorf("Migration %s does not name %q: %s", name, word, m.Status.Message)
 		}
 	}
+
 	c := slices.IndexFunc(m.Status.Conditions, func(c metav1.Condition) bool { return c.Type == v1alpha1.ConditionCompleted })
 	if c < 0 || m.Status.Conditions[c].Status != metav1.ConditionFalse {
 		s.Errorf("the conditions of Migration %s are %+v, want Completed=False", name, m.Status.Conditions)
@@ -142,6 +146,7 @@ func (s *scenario) awaitNoActiveMigration() {
 		if err != nil {
 			return err
 		}
+
 		for _, m := range list.Items {
 			if m.Status.Phase != v1alpha1.MigrationRefused {
 				return fmt.Errorf("migration %s is %q: %s", m.Name, m.Status.Phase, m.Status.Message)
@@ -164,6 +169,7 @@ func (s *scenario) expectInvalidStepsRefused() {
 		if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "steps must increase and end at 100") {
 			s.Errorf("steps %v: got %v, want an error that steps must increase and end at 100", steps, err)
 		}
+
 		text := strings.Trim(strings.ReplaceAll(fmt.Sprint(steps), " ", ","), "[]")
 		s.expectCLIRefuses([]string{"deployment/site", "--to", west, "--steps", text}, []string{"steps"})
 	}
@@ -176,6 +182,7 @@ func (s *scenario) createUnevictableDeployment(name string) {
 	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Patch(s.ctx, name, types.MergePatchType,
 		[]byte(`{"spec":{"strategy":{"type":"Recreate","rollingUpdate":null}}}`), metav1.PatchOptions{})
 	s.must(err)
+
 	_, err = s.consumer.Kube.PolicyV1().PodDisruptionBudgets(s.ns).Create(s.ctx, &policyv1.PodDisruptionBudget{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec: policyv1.PodDisruptionBudgetSpec{
@@ -197,6 +204,7 @@ func (s *scenario) createOversizedDeployment(name string, replicas int, cpu stri
 		spec.NodeSelector = remote.NodeSelector
 		spec.Tolerations = remote.Tolerations
 	})
+
 	s.eventually(shortTimeout, "the peer is full", func(ctx context.Context) error { return s.checkReplicas(ctx, "hog", int32(count)) })
 	s.runAtHome(name, replicas, cpu)
 }
@@ -209,6 +217,7 @@ func (s *scenario) createStatefulSetWithPVC(name string) {
 	spec.NodeSelector = nil
 	spec.Tolerations = nil
 	spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
+
 	_, err := s.consumer.Kube.AppsV1().StatefulSets(s.ns).Create(s.ctx, &appsv1.StatefulSet{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns, Labels: labels},
 		Spec: appsv1.StatefulSetSpec{
@@ -241,6 +250,7 @@ func (s *scenario) podPlacements() []string {
 			out = append(out, fmt.Sprintf("%s %s on %q", p.Name, p.UID, p.Spec.NodeName))
 		}
 	}
+
 	slices.Sort(out)
 	return out
 }

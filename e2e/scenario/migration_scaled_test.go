@@ -82,6 +82,7 @@ func (s *scenario) createQueueHPA(name string) {
 		},
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	s.eventually(longTimeout, "the autoscaler reads the queue", func(ctx context.Context) error {
 		h, err := scalers.Get(ctx, name, getOptions())
 		if err == nil && !slices.ContainsFunc(h.Status.Conditions, func(c autoscalingv2.HorizontalPodAutoscalerCondition) bool {
@@ -104,6 +105,7 @@ func (s *scenario) startGitOps(name string) {
 		"spec": map[string]any{"selector": d.Spec.Selector, "template": d.Spec.Template},
 	})
 	s.must(err)
+
 	ctx, cancel := context.WithCancel(s.ctx)
 	done := make(chan struct{})
 	go func() {
@@ -116,6 +118,7 @@ func (s *scenario) startGitOps(name string) {
 			}
 		}, time.Second)
 	}()
+
 	s.Cleanup(func() {
 		cancel()
 		<-done
@@ -130,6 +133,7 @@ func (s *scenario) expectNoRollout(name string) {
 	if len(sets.Items) != 1 {
 		s.Errorf("%s has %d ReplicaSets, want 1", name, len(sets.Items))
 	}
+
 	var d *appsv1.Deployment
 	d, err = s.consumer.Kube.AppsV1().Deployments(s.ns).Get(s.ctx, name, getOptions())
 	s.must(err)

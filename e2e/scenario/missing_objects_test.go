@@ -48,6 +48,7 @@ func (s *scenario) expectTwinsUnchanged(description string, action func()) {
 		slices.Sort(all)
 		return all, err
 	}
+
 	before, err := uids(s.ctx)
 	s.must(err)
 	action()
@@ -80,6 +81,7 @@ func (s *scenario) testPeeringCopied(cluster *testCluster, name string) {
 	if second.Spec.Borrow != nil {
 		second.Spec.Borrow.NodeName = nodeName
 	}
+
 	s.expectTwinsUnchanged("a Peering is copied", func() {
 		_, err := peerings.Create(s.ctx, second, metav1.CreateOptions{})
 		s.must(err)
@@ -95,6 +97,7 @@ func (s *scenario) testPeeringCopied(cluster *testCluster, name string) {
 			return nil
 		})
 	})
+
 	s.expectTwinsUnchanged("the copy is deleted", func() { s.must(peerings.Delete(s.ctx, "copy", metav1.DeleteOptions{})) })
 	_, err = peerings.Get(s.ctx, "copy", getOptions())
 	if !apierrors.IsNotFound(err) {
@@ -111,6 +114,7 @@ func (s *scenario) testHomeRestoredWithoutNamespace() {
 		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	_, err := home.Namespaces().Create(s.ctx, recent, metav1.CreateOptions{})
 	s.must(err)
+
 	remote := s.awaitTenantNamespace(recent.Name)
 	_, err = provider.PersistentVolumeClaims(remote).Create(s.ctx, &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Name: "data", Labels: map[string]string{v1alpha1.LabelOrigin: s.consumer.id},
@@ -125,12 +129,14 @@ func (s *scenario) testHomeRestoredWithoutNamespace() {
 	s.must(err)
 	s.must(s.consumer.spillwayd.Kill())
 	s.must(home.Namespaces().Delete(s.ctx, recent.Name, metav1.DeleteOptions{}))
+
 	s.eventually(longTimeout, "the namespace is gone at home", func(ctx context.Context) error {
 		if _, err := home.Namespaces().Get(ctx, recent.Name, getOptions()); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("it still exists: %w", err)
 		}
 		return nil
 	})
+
 	s.expectTwinsUnchanged("spillwayd restarts without the namespace", func() {
 		s.must(s.consumer.spillwayd.Restart())
 		s.eventually(longTimeout, "spillwayd is the leader again", s.consumer.checkLeader)
@@ -140,6 +146,7 @@ func (s *scenario) testHomeRestoredWithoutNamespace() {
 	if pvc.DeletionTimestamp != nil {
 		s.Error("the PVC in the provider is being deleted")
 	}
+
 	s.eventually(shortTimeout, "the provider reports the retained namespace", func(ctx context.Context) error {
 		p, err := s.provider.Peerings.Get(ctx, east, getOptions())
 		if err != nil {
@@ -151,6 +158,7 @@ func (s *scenario) testHomeRestoredWithoutNamespace() {
 		}
 		return nil
 	})
+
 	s.must(provider.PersistentVolumeClaims(remote).Delete(s.ctx, "data", metav1.DeleteOptions{}))
 	s.eventually(longTimeout, "the namespace is deleted after its PVC", func(ctx context.Context) error {
 		if _, err := provider.Namespaces().Get(ctx, remote, getOptions()); !apierrors.IsNotFound(err) {

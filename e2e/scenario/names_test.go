@@ -26,6 +26,7 @@ func TestNamespaceNames(t *testing.T) {
 	s.Cleanup(func() {
 		s.must(s.provider.Kube.CoreV1().Namespaces().Delete(s.ctx, taken, metav1.DeleteOptions{}))
 	})
+
 	chosen := func(name string) v1alpha1.RemoteNamespace {
 		return v1alpha1.RemoteNamespace{Naming: v1alpha1.RemoteNamingChosen, Name: name}
 	}
@@ -34,11 +35,13 @@ func TestNamespaceNames(t *testing.T) {
 	if r := s.spillway(s.ctx, peerArgs("--same-namespaces")...); r.code != 0 {
 		t.Fatalf("peer: %s", r)
 	}
+
 	s.Cleanup(func() {
 		if r := s.spillway(s.ctx, peerArgs("--same-namespaces=false")...); r.code != 0 {
 			t.Errorf("peer: %s", r)
 		}
 	})
+
 	s.expectTenantNamespaceName("a free name", chosen(free), func(remote string) bool { return remote == free })
 	s.expectTenantNamespaceName("a name that is taken", chosen(taken),
 		func(remote string) bool { return remote != taken && remote != s.ns })
@@ -58,6 +61,7 @@ func (s *scenario) expectTenantNamespaceName(description string, naming v1alpha1
 		ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: s.ns}, Spec: v1alpha1.OffloadPolicySpec{Namespace: &naming},
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	s.eventually(shortTimeout, description, func(ctx context.Context) error {
 		remote, err := s.findTenantNamespace(ctx, s.ns)
 		if err == nil && !valid(remote) {

@@ -87,6 +87,7 @@ func (s *scenario) isolationCheck(name string, want bool) func(context.Context) 
 		if err != nil {
 			return err
 		}
+
 		twin, err := s.getTwin(ctx, local.UID)
 		if err != nil {
 			return err
@@ -107,12 +108,14 @@ func (s *scenario) expectProviderPoliciesProtected(remote string) {
 		UserName: "system:serviceaccount:" + identity + ":consumer",
 		Groups:   []string{"system:serviceaccounts", "system:serviceaccounts:" + identity, "system:authenticated"},
 	}
+
 	client, err := kubernetes.NewForConfig(config)
 	s.must(err)
 	tenant := client.NetworkingV1().NetworkPolicies(remote)
 	own := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: "own"}}
 	own, err = tenant.Create(s.ctx, own, metav1.CreateOptions{})
 	s.must(err)
+
 	list, err := tenant.List(s.ctx, listOptions())
 	s.must(err)
 	var providerPolicies []string
@@ -126,9 +129,11 @@ func (s *scenario) expectProviderPoliciesProtected(remote string) {
 		_, err := tenant.Update(s.ctx, &p, metav1.UpdateOptions{})
 		s.expectDenied("change "+p.Name, "the provider's", err)
 	}
+
 	if !slices.Equal(providerPolicies, []string{"spillway", "spillway-isolated"}) {
 		s.Errorf("the provider's policies are %v", providerPolicies)
 	}
+
 	own.Labels = map[string]string{v1alpha1.LabelTenant: s.consumer.id}
 	_, err = tenant.Update(s.ctx, own, metav1.UpdateOptions{})
 	s.expectDenied("label a policy as the provider's", "must not have the label", err)

@@ -13,10 +13,12 @@ func TestNextStep(t *testing.T) {
 	s.ns = s.createNamespace(false)
 	s.createPlainDeployment("web", 2)
 	s.awaitReadyCounts("web", 0, 2)
+
 	r := s.spillway(s.ctx, peerArgs()...)
 	if r.code != 0 {
 		t.Fatal(r)
 	}
+
 	for line := range strings.Lines(r.stdout) {
 		if command, ok := strings.CutPrefix(line, "  spillway "); ok {
 			args := strings.Fields(strings.NewReplacer("/NAME", "/web", "NAMESPACE", s.ns).Replace(command))

@@ -93,6 +93,7 @@ func (s *scenario) testDaemonSetStaysHome() {
 	spec := remoteSpec()
 	spec.NodeSelector = nil
 	spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
+
 	_, err := s.consumer.Kube.AppsV1().DaemonSets(s.ns).Create(s.ctx, &appsv1.DaemonSet{
 		ObjectMeta: metav1.ObjectMeta{Name: "agent", Namespace: s.ns},
 		Spec: appsv1.DaemonSetSpec{
@@ -101,12 +102,14 @@ func (s *scenario) testDaemonSetStaysHome() {
 		},
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	var refused string
 	s.eventually(shortTimeout, "the DaemonSet runs only on the four real nodes", func(ctx context.Context) error {
 		pods, err := s.listPods(ctx)
 		if err != nil {
 			return err
 		}
+
 		running := 0
 		for i := range pods {
 			if pods[i].Spec.NodeName == nodeName {
@@ -115,16 +118,19 @@ func (s *scenario) testDaemonSetStaysHome() {
 				running++
 			}
 		}
+
 		if running != 4 || refused == "" {
 			return fmt.Errorf("%d run, on the virtual node: %q", running, refused)
 		}
 		return s.checkNotOffloaded(ctx, refused, "OffloadNotAllowed")
 	})
+
 	twins, err := s.listTwins(s.ctx)
 	s.must(err)
 	if len(twins) > 0 {
 		s.Errorf("a pod of a DaemonSet has a twin: %s", twins[0].Name)
 	}
+
 	s.must(s.consumer.Kube.AppsV1().DaemonSets(s.ns).Delete(s.ctx, "agent", backgroundDeleteOptions()))
 	s.eventually(shortTimeout, "the DaemonSet's pods are deleted", s.checkEmpty)
 }

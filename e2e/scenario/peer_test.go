@@ -79,6 +79,7 @@ func (s *scenario) expectPeerIdempotent() {
 	if r.code != 0 || !o.OK || o.Changed {
 		s.Errorf("second peering: %s", r)
 	}
+
 	for _, w := range []*writeCounter{atProvider, atConsumer} {
 		got, err := w.read(s.ctx)
 		s.must(err)
@@ -98,6 +99,7 @@ func (s *scenario) ensureUnpeered() {
 			s.Fatalf("unpeer: %s", r)
 		}
 	}
+
 	for _, cluster := range []*testCluster{s.consumer, s.provider} {
 		s.eventually(shortTimeout, "cluster "+cluster.Name()+" is clean", cluster.checkClean)
 	}

@@ -100,6 +100,7 @@ func (s *scenario) expectAutoscalerFirst() {
 		}
 		return err
 	}
+
 	sent := func(ctx context.Context) (names []string, err error) {
 		err = list(ctx)
 		for _, pod := range pods {
@@ -109,6 +110,7 @@ func (s *scenario) expectAutoscalerFirst() {
 		}
 		return names, err
 	}
+
 	s.eventually(shortTimeout, "two pods wait", list)
 	framework.Consistently(s, 3*time.Second, "they wait for the autoscaler", func(ctx context.Context) error {
 		names, err := sent(ctx)
@@ -117,6 +119,7 @@ func (s *scenario) expectAutoscalerFirst() {
 		}
 		return err
 	})
+
 	_, err := s.consumer.Kube.CoreV1().Events(s.ns).Create(s.ctx, &corev1.Event{
 		ObjectMeta:     metav1.ObjectMeta{GenerateName: "autoscaler-"},
 		InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: s.ns, Name: pods[0].Name, UID: pods[0].UID, APIVersion: "v1"},
@@ -124,6 +127,7 @@ func (s *scenario) expectAutoscalerFirst() {
 		Source: corev1.EventSource{Component: "cluster-autoscaler"}, FirstTimestamp: metav1.Now(), LastTimestamp: metav1.Now(), Count: 1,
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	first := pods[0].Name
 	s.eventually(shortTimeout, "the pod without a scale-up bursts", func(ctx context.Context) error {
 		names, err := sent(ctx)
@@ -255,6 +259,7 @@ func (s *scenario) expectCronJobRun(cronJob *batchv1.CronJob, name string, remot
 		Spec: cronJob.Spec.JobTemplate.Spec,
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	s.eventually(shortTimeout, name+" has a node", func(ctx context.Context) error {
 		list, err := s.consumer.Kube.CoreV1().Pods(s.ns).List(ctx, metav1.ListOptions{LabelSelector: batchv1.JobNameLabel + "=" + name})
 		switch {
@@ -265,6 +270,7 @@ func (s *scenario) expectCronJobRun(cronJob *batchv1.CronJob, name string, remot
 		case (list.Items[0].Spec.NodeName == nodeName) != remote:
 			return fmt.Errorf("it is on %s", list.Items[0].Spec.NodeName)
 		}
+
 		return nil
 	})
 }

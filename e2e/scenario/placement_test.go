@@ -114,6 +114,7 @@ func (s *scenario) createStrictPolicy(app string, spec v1alpha1.OffloadPolicySpe
 	_, err := client.Create(s.ctx,
 		&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: app, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
 	s.must(err)
+
 	s.eventually(shortTimeout, "the policy is observed", func(ctx context.Context) error {
 		p, err := client.Get(ctx, app, getOptions())
 		if err == nil && p.Status.ObservedGeneration != p.Generation {
@@ -157,6 +158,7 @@ func (s *scenario) createSizedDeploymentWith(name string, replicas int, cpu stri
 	spec.Tolerations = nil
 	spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse(cpu)
 	mutate(&spec)
+
 	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Create(s.ctx, &appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns, Labels: labels},
 		Spec: appsv1.DeploymentSpec{
@@ -206,6 +208,7 @@ func (s *scenario) awaitMigrationResult(name string, want v1alpha1.MigrationPhas
 		}
 		return fmt.Errorf("it is %q, share %d, moved %s: %s", m.Status.Phase, m.Status.Share, m.Status.Moved, m.Status.Message)
 	})
+
 	if m.Status.Phase != want {
 		s.Fatalf("Migration %s is %s, want %s: %s", name, m.Status.Phase, want, m.Status.Message)
 	}

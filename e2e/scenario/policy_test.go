@@ -50,6 +50,7 @@ func (s *scenario) applyPolicy(name string, spec v1alpha1.OffloadPolicySpec) {
 		}
 		return err
 	}))
+
 	s.eventually(shortTimeout, "policy "+name+" has a status", func(ctx context.Context) error {
 		p, err := client.Get(ctx, name, getOptions())
 		if err != nil {
@@ -89,6 +90,7 @@ func (s *scenario) createPlainDeployment(name string, replicas int32) {
 	spec := remoteSpec()
 	spec.NodeSelector = nil
 	spec.Tolerations = nil
+
 	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Create(s.ctx, &appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns},
 		Spec: appsv1.DeploymentSpec{
@@ -111,6 +113,7 @@ func (s *scenario) countReady(ctx context.Context, app string) (remote, home int
 			home++
 		}
 	}
+
 	return remote, home, err
 }
 
@@ -137,6 +140,7 @@ func (s *scenario) describeNotReady(ctx context.Context, app string) string {
 			}
 		}
 	}
+
 	return b.String()
 }
 
@@ -214,6 +218,7 @@ func (s *scenario) allowTaint(key string) {
 		_, err = s.provider.Peerings.Patch(s.ctx, name, types.MergePatchType, patch, metav1.PatchOptions{})
 		s.must(err)
 	}
+
 	set([]string{key})
 	s.Cleanup(func() { set(nil) })
 	s.eventually(shortTimeout, "the provider advertises the taint", func(ctx context.Context) error {
@@ -346,6 +351,7 @@ func (s *scenario) createStatefulSet(name string, mutate ...func(*appsv1.Statefu
 	spec := remoteSpec()
 	spec.NodeSelector = nil
 	spec.Tolerations = nil
+
 	set := &appsv1.StatefulSet{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns},
 		Spec: appsv1.StatefulSetSpec{
@@ -353,9 +359,11 @@ func (s *scenario) createStatefulSet(name string, mutate ...func(*appsv1.Statefu
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: spec},
 		},
 	}
+
 	for _, c := range mutate {
 		c(&set.Spec)
 	}
+
 	_, err := s.consumer.Kube.AppsV1().StatefulSets(s.ns).Create(s.ctx, set, metav1.CreateOptions{})
 	s.must(err)
 }

@@ -99,6 +99,7 @@ func (s *scenario) denyMondays(namespace string) {
 		NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: namespace}}}
 	s.validatePods("monday", admissionregistrationv1.Create, only, admissionregistrationv1.Validation{
 		Expression: "!has(object.metadata.labels) || !('monday' in object.metadata.labels)", Message: "not on a Monday"})
+
 	probe := s.fakeTwin("probe", s.consumer.id) // a plain pod would be rejected for missing fields
 	probe.Labels["monday"] = "yes"
 	s.eventually(shortTimeout, "the admission policy takes effect", func(ctx context.Context) error {
@@ -133,16 +134,19 @@ func TestRefusals(t *testing.T) {
 			r.setup(s, remote)
 		}
 	}
+
 	s.reflectService(remote) // lets spillwayd discover the provider's Service CIDR
 	start := time.Now()
 	providerWrites := s.countWrites(s.provider, "spillwayd")
 	for _, r := range rows {
 		s.createPod(s.remotePod(r.name, r.mutate))
 	}
+
 	for _, r := range rows {
 		s.eventually(shortTimeout, r.name+": the rejection is reported",
 			func(ctx context.Context) error { return s.checkRejectionReported(ctx, r) })
 	}
+
 	s.createConflictingService(remote)
 	framework.Sleep(s, observationWindow())
 	writes, err := providerWrites.read(s.ctx)
@@ -150,6 +154,7 @@ func TestRefusals(t *testing.T) {
 	elapsed := time.Since(start)
 	attempts := 1 + int64(elapsed/retryInterval)
 	s.Logf("writes at the provider in %s: %v", elapsed.Round(time.Second), writes)
+
 	n := writes["create pods"]
 	limit := attempts * int64(len(rows))
 	if n > limit {
@@ -158,12 +163,15 @@ func TestRefusals(t *testing.T) {
 	if n := writes["create services"]; n > attempts {
 		s.Errorf("%d attempts to create a Service, want at most %d", n, attempts)
 	}
+
 	for _, r := range rows {
 		s.must(s.checkRejectionReported(s.ctx, r))
 	}
+
 	for _, r := range rows {
 		r.fix(s, remote)
 	}
+
 	s.must(s.provider.Kube.CoreV1().Services(remote).Delete(s.ctx, "taken", metav1.DeleteOptions{}))
 	for _, r := range rows {
 		s.eventually(longTimeout, r.name+": the pod runs", func(ctx context.Context) error {
@@ -177,6 +185,7 @@ func TestRefusals(t *testing.T) {
 			return err
 		})
 	}
+
 	s.eventually(longTimeout, "the Service is reflected", func(ctx context.Context) error {
 		svc, err := s.provider.Kube.CoreV1().Services(remote).Get(ctx, "taken", getOptions())
 		if err == nil && svc.Annotations["spillway.dev/origin-uid"] == "" {
@@ -191,6 +200,7 @@ func (s *scenario) checkRejectionReported(ctx context.Context, r rejectionCase) 
 	if err := s.checkNotOffloaded(ctx, r.name, r.reason); err != nil {
 		return err
 	}
+
 	pod, err := s.getPod(ctx, r.name)
 	if err != nil {
 		return err
@@ -210,12 +220,14 @@ func (s *scenario) checkSingleEvent(ctx context.Context, kind, name, substring s
 	if err != nil {
 		return err
 	}
+
 	var matches []string
 	for _, e := range events.Items {
 		if strings.Contains(e.Message, substring) {
 			matches = append(matches, fmt.Sprintf("%d × %s: %s", e.Count, e.Reason, e.Message))
 		}
 	}
+
 	if len(matches) != 1 || !strings.HasPrefix(matches[0], "1 ×") {
 		return fmt.Errorf("%s %s has %d Events: %q", kind, name, len(matches), matches)
 	}
@@ -251,6 +263,7 @@ func TestPermanentRejection(t *testing.T) {
 				Operator: corev1.NodeSelectorOpExists}}}},
 		}}}
 	})
+
 	s.eventually(longTimeout, "the pods run at home", func(context.Context) error { return checkPlacement(history, "barred", 2, 0) })
 	events, err := s.consumer.Kube.CoreV1().Events(s.ns).List(s.ctx, metav1.ListOptions{FieldSelector: "reason=RefusedForGood"})
 	s.must(err)
@@ -283,11 +296,13 @@ func TestProviderWebhookUnavailable(t *testing.T) {
 		}},
 	}, metav1.CreateOptions{})
 	s.must(err)
+
 	remove := sync.OnceFunc(func() { s.must(hooks.Delete(context.Background(), "policy-engine", metav1.DeleteOptions{})) })
 	s.Cleanup(remove)
 	_, err = s.consumer.Kube.CoreV1().ConfigMaps(s.ns).Create(s.ctx, &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Name: "settings", Labels: map[string]string{"try": "webhook"}}}, metav1.CreateOptions{})
 	s.must(err)
+
 	waiting := map[string]func(*corev1.Pod){
 		"itself": func(pod *corev1.Pod) { pod.Labels["try"] = "webhook" },
 		"for-what-it-reads": func(pod *corev1.Pod) {
@@ -295,14 +310,17 @@ func TestProviderWebhookUnavailable(t *testing.T) {
 				ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}})
 		},
 	}
+
 	for name, mutate := range waiting {
 		s.createPod(s.remotePod(name, mutate))
 	}
+
 	for name := range waiting {
 		s.eventually(shortTimeout, name+": the pod reports the webhook", func(ctx context.Context) error {
 			return s.checkRejectionReported(ctx, rejectionCase{name: name, reason: "DelayedByProvider", message: "pods.policy.example"})
 		})
 	}
+
 	remove()
 	for name := range waiting {
 		s.eventually(longTimeout, name+": the pod runs", func(ctx context.Context) error { // retried at least every 30 s

@@ -56,6 +56,7 @@ func (s *scenario) denySecondWrite(twin *corev1.Pod) {
 		Expression: "!request.dryRun && !(has(oldObject.metadata.deletionTimestamp) && " +
 			"request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-'))",
 	})
+
 	s.eventually(shortTimeout, "the admission policy takes effect", func(ctx context.Context) error {
 		dryRun := metav1.DeleteOptions{DryRun: []string{metav1.DryRunAll}}
 		if s.provider.Kube.CoreV1().Pods(twin.Namespace).Delete(ctx, twin.Name, dryRun) == nil {

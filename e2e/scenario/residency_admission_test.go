@@ -134,6 +134,7 @@ func (c admissionCluster) bind(ctx context.Context, resource, namespace, node st
 	if apierrors.IsNotFound(err) && strings.Contains(err.Error(), binding.Name) {
 		return nil
 	}
+
 	return err
 }
 
@@ -157,6 +158,7 @@ func (c admissionCluster) testNamespaces(t *testing.T) {
 		_, err := api.Create(ctx, namespaceWithRule("new", ""), dryRunCreate())
 		return deniedWith(err, deniedSelector)
 	})
+
 	for name, row := range map[string]struct {
 		namespace   string
 		annotations map[string]string
@@ -182,6 +184,7 @@ func (c admissionCluster) testNamespaces(t *testing.T) {
 			}
 		}
 	}
+
 	noError(t, api.Delete(t.Context(), "deleted", metav1.DeleteOptions{}))
 	framework.Eventually(t, longTimeout, "a namespace with an invalid selector is deleted", func(ctx context.Context) error {
 		_, err := api.Get(ctx, "deleted", getOptions())
@@ -197,6 +200,7 @@ func (c admissionCluster) testTypeChecking(t *testing.T) {
 		_, err := schemas.ResolveSchema(v1alpha1.PeeringResource.GroupVersion().WithKind("Peering"))
 		return err
 	})
+
 	checker := validating.TypeChecker{SchemaResolver: schemas,
 		RestMapper: restmapper.NewDeferredDiscoveryRESTMapper(memory.NewMemCacheClient(c.Kube.Discovery()))}
 	for _, name := range []string{"spillway-residency-selector", "spillway-residency-pods", "spillway-unlabeled-residency"} {
@@ -221,6 +225,7 @@ func (c admissionCluster) createPeerings(t *testing.T) {
 		_, err := c.Peerings.Create(t.Context(), p, metav1.CreateOptions{})
 		noError(t, err)
 	}
+
 	_, err := c.Peerings.Patch(t.Context(), "former", types.MergePatchType,
 		[]byte(`{"status":{"nodes":[{"name":"former-1"},{"name":"former-2"}]}}`),
 		metav1.PatchOptions{}, "status")
@@ -248,6 +253,7 @@ func (c admissionCluster) testPlacement(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	if _, err := c.Kube.CoreV1().Pods("invalid").Create(t.Context(), podOnNode(""), dryRunCreate()); err != nil {
 		t.Errorf("a pod without a node: %v", err)
 	}
@@ -290,15 +296,18 @@ func (c admissionCluster) testScheduler(t *testing.T) {
 		return &metav1.LabelSelector{MatchLabels: labels}, corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels},
 			Spec: corev1.PodSpec{NodeSelector: map[string]string{corev1.LabelHostname: usNode}, Containers: remoteSpec().Containers}}
 	}
+
 	deployment := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: "web"}}
 	deployment.Spec.Selector, deployment.Spec.Template = template("web")
 	_, err := apps.Deployments("eu").Create(t.Context(), deployment, metav1.CreateOptions{})
 	noError(t, err)
+
 	for _, name := range []string{"agent", strings.Repeat("a", 63)} { // Kubernetes truncates the second one in the names of pods
 		ds := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: name}}
 		ds.Spec.Selector, ds.Spec.Template = template(name)
 		_, err := apps.DaemonSets("eu").Create(t.Context(), ds, metav1.CreateOptions{})
 		noError(t, err)
+
 		framework.Eventually(t, shortTimeout, "the DaemonSet's pod is Ready", func(ctx context.Context) error {
 			ds, err := apps.DaemonSets("eu").Get(ctx, name, getOptions())
 			if err == nil && ds.Status.NumberReady != 1 {
@@ -307,6 +316,7 @@ func (c admissionCluster) testScheduler(t *testing.T) {
 			return err
 		})
 	}
+
 	framework.Eventually(t, shortTimeout, "the Deployment's pod reports the refusal", func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("eu").List(ctx, metav1.ListOptions{LabelSelector: "app=web"})
 		if err != nil || len(pods.Items) != 1 {

@@ -33,6 +33,7 @@ func (g selectorGenerator) requirement() string {
 	case 1, 2:
 		return key + g.space() + g.pick("=", "==", "!=") + g.space() + g.value()
 	}
+
 	values := make([]string, 1+g.IntN(3))
 	for i := range values {
 		values[i] = g.space() + g.value() + g.space()
@@ -64,10 +65,12 @@ func generatedNamespaces() []*corev1.Namespace {
 		"region," + a(127) + "." + a(126) + "/b",
 		"region notin (" + strings.Repeat("a,", 500) + "eu)",
 	}
+
 	g := selectorGenerator{rand.New(rand.NewPCG(1, 1))}
 	for range framework.ShortOrLong(200, 1000) {
 		selectors = append(selectors, g.selector())
 	}
+
 	namespaces := make([]*corev1.Namespace, len(selectors))
 	for i, selector := range selectors {
 		namespaces[i] = namespaceWithRule(fmt.Sprint("generated-", i), selector)
@@ -87,6 +90,7 @@ func generatedPeerings() []*v1alpha1.Peering {
 		}
 		peerings[i] = borrowingPeering(fmt.Sprint("generated-", i), "", labels)
 	}
+
 	return peerings
 }
 
@@ -100,10 +104,12 @@ func (c admissionCluster) testGenerated(t *testing.T, namespaces []*corev1.Names
 		if _, err := residency.Parse(selector); err != nil {
 			want = deniedSelector
 		}
+
 		_, err := c.Kube.CoreV1().Namespaces().Create(t.Context(), namespaceWithRule("new", selector), dryRunCreate())
 		if err := deniedWith(err, want); err != nil {
 			t.Errorf("namespace with selector %.200q: %v", selector, err)
 		}
+
 		for _, p := range generatedPeerings() {
 			verdict := residency.Check(ns, p).Verdict
 			seen[verdict]++
@@ -113,6 +119,7 @@ func (c admissionCluster) testGenerated(t *testing.T, namespaces []*corev1.Names
 			}
 		}
 	}
+
 	t.Logf("allowed: %d, excluded: %d, invalid: %d", seen[residency.Allowed], seen[residency.Excluded], seen[residency.Invalid])
 	if min(seen[residency.Allowed], seen[residency.Excluded], seen[residency.Invalid]) < 100 {
 		t.Error("want at least 100 comparisons for each verdict")

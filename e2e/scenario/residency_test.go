@@ -101,13 +101,16 @@ func (s *scenario) awaitCopies(cluster *testCluster, want ...string) {
 		if err := errors.Join(secretsErr, servicesErr, peeringErr); err != nil {
 			return err
 		}
+
 		var got []string
 		for _, o := range secrets.Items {
 			got = append(got, o.Name)
 		}
+
 		for _, o := range services.Items {
 			got = append(got, o.Name)
 		}
+
 		if open := slices.Contains(peering.Status.OpenNamespaces, s.ns); !slices.Equal(got, want) || open != slices.Contains(want, "web") {
 			return fmt.Errorf("it has %v, and may reach %v", got, peering.Status.OpenNamespaces)
 		}
@@ -151,17 +154,20 @@ func (s *scenario) testPolicyNamesOnePeer() {
 			pod.Spec.NodeName = "spillway-" + south
 			pod.Spec.NodeSelector = nil
 		}))
+
 	s.awaitRunning("web")
 	s.eventually(shortTimeout, "the other pod is refused",
 		func(ctx context.Context) error { return s.checkNotOffloaded(ctx, "forced", "OffloadNotAllowed") })
 	s.awaitCopies(s.provider, "key", "unused", "web")
 	s.awaitCopies(s.extraProviders[0])
+
 	namespaces, err := s.extraProviders[0].Kube.CoreV1().Namespaces().List(s.ctx, metav1.ListOptions{})
 	s.must(err)
 	if slices.ContainsFunc(namespaces.Items,
 		func(ns corev1.Namespace) bool { return ns.Annotations[v1alpha1.AnnotationOriginNamespace] == s.ns }) {
 		s.Errorf("%s has a tenant namespace for %s", south, s.ns)
 	}
+
 	s.deletePod("forced", metav1.DeleteOptions{})
 	s.eventually(shortTimeout, "a pod without a tenant namespace is deleted",
 		func(ctx context.Context) error { return s.checkPodGone(ctx, "forced") })
@@ -183,6 +189,7 @@ func (s *scenario) testRuleOverridesPolicy() {
 	s.createPlainDeployment("many", 6)
 	s.awaitReadyCounts("many", 6, 0)
 	s.awaitCopies(s.extraProviders[0])
+
 	s.eventually(shortTimeout, "admission refuses spec.nodeName", func(ctx context.Context) error {
 		pod := s.remotePod("forced", func(pod *corev1.Pod) { pod.Spec.NodeName = "spillway-" + south })
 		if _, err := s.consumer.Kube.CoreV1().Pods(s.ns).Create(ctx, pod,
@@ -208,6 +215,7 @@ func (s *scenario) testRuleWithoutSpillwayd() {
 				}}},
 		}}
 	})
+
 	s.createPod(pod)
 	s.eventually(shortTimeout, "the pod is bound", func(ctx context.Context) (err error) {
 		if pod, err = s.getPod(ctx, "unsteered-x7k2p"); err == nil && pod.Spec.NodeName == "" {
@@ -215,9 +223,11 @@ func (s *scenario) testRuleWithoutSpillwayd() {
 		}
 		return err
 	})
+
 	if pod.Spec.NodeName == "spillway-"+south {
 		s.Errorf("the pod is bound to %s", pod.Spec.NodeName)
 	}
+
 	s.deletePod(pod.Name, metav1.DeleteOptions{GracePeriodSeconds: new(int64)})
 	s.ensureSpillwaydRunning(s.consumer)
 }
@@ -230,6 +240,7 @@ func (s *scenario) testTightenedRule() {
 	if node := s.awaitNode("new"); node != "spillway-"+south {
 		s.Errorf("the new pod runs on %s", node)
 	}
+
 	s.awaitCopies(s.provider, "key", "web")
 	s.awaitCopies(s.extraProviders[0], "key", "unused", "web")
 	s.awaitViolations("pod web", "secret key", "service web")
@@ -237,6 +248,7 @@ func (s *scenario) testTightenedRule() {
 		"namespace "+s.ns+" violates a data residency rule with 1 running pod") {
 		s.Errorf("status does not report the violation: %s", r)
 	}
+
 	s.must(s.checkTwinUntouched(s.ctx, twin))
 	s.deletePod("web", metav1.DeleteOptions{})
 	s.awaitCopies(s.provider)
@@ -279,6 +291,7 @@ func (s *scenario) testFilterWithoutCredential() {
 	s.disableNamespace(idle)
 	s.ensureSpillwaydRunning(s.consumer)
 	s.awaitReachable(south, s.ns)
+
 	credential.ResourceVersion = ""
 	_, err = secrets.Create(s.ctx, credential, metav1.CreateOptions{})
 	s.must(err)
@@ -297,15 +310,18 @@ func (s *scenario) awaitViolations(want ...string) {
 				}
 			}
 		}
+
 		if err := json.Unmarshal([]byte(r.stdout), &report); err != nil {
 			return fmt.Errorf("%w: %s", err, r)
 		}
+
 		var got []string
 		for _, peer := range report.Peers {
 			for _, v := range peer.Violations {
 				got = append(got, v.Kind+" "+strings.Join(v.Names, ","))
 			}
 		}
+
 		if !slices.Equal(got, want) || (r.code == 0) != (len(want) == 0) {
 			return errors.New(r.String())
 		}

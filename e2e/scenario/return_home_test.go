@@ -68,6 +68,7 @@ func TestUnpeerAfterMigration(t *testing.T) {
 	if r := s.spillway(s.ctx, "unpeer", "--context", east, west); r.code != 0 || !strings.Contains(r.stdout+r.stderr, s.ns+"/there") {
 		t.Fatalf("unpeer does not name the Migration: %s", r)
 	}
+
 	s.awaitPlacement(history, "guest", 2, 0)
 	s.must(s.scale("guest", 3))
 	s.awaitPlacement(history, "guest", 3, 0)

@@ -77,6 +77,7 @@ func (s *scenario) describeGuardPods() string {
 	if err != nil {
 		return err.Error()
 	}
+
 	var b strings.Builder
 	for _, pod := range list.Items {
 		terms, _ := json.Marshal(pod.Spec.Affinity)
@@ -120,6 +121,7 @@ func (s *scenario) createNamespace(offloadEnabled bool) string {
 	if offloadEnabled {
 		ns.Labels = map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}
 	}
+
 	core := s.consumer.Kube.CoreV1()
 	_, err := core.Namespaces().Create(s.ctx, ns, metav1.CreateOptions{})
 	s.must(err)
@@ -153,10 +155,12 @@ func (s *scenario) checkNoStaleNamespaces(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		for _, ns := range list.Items {
 			if ns.DeletionTimestamp != nil {
 				return fmt.Errorf("namespace %s of cluster %s is still terminating: %v", ns.Name, cluster.Name(), ns.Status.Conditions)
 			}
+
 			local, ok := ns.Annotations[v1alpha1.AnnotationOriginNamespace]
 			if !ok {
 				continue
@@ -166,6 +170,7 @@ func (s *scenario) checkNoStaleNamespaces(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -186,6 +191,7 @@ func (s *scenario) findTenantNamespace(ctx context.Context, local string) (strin
 	if err != nil {
 		return "", err
 	}
+
 	for _, ns := range list.Items {
 		if ns.Annotations[v1alpha1.AnnotationOriginNamespace] == local {
 			return ns.Name, nil
@@ -266,6 +272,7 @@ func (s *scenario) listTwins(ctx context.Context) ([]corev1.Pod, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var out []corev1.Pod
 	for _, pod := range list.Items {
 		if pod.Annotations[v1alpha1.AnnotationOriginNamespace] == s.ns {
@@ -281,6 +288,7 @@ func (s *scenario) getTwin(ctx context.Context, local types.UID) (*corev1.Pod, e
 	if err != nil {
 		return nil, err
 	}
+
 	var found *corev1.Pod
 	for i := range all {
 		if originUID(&all[i]) != local {
@@ -291,6 +299,7 @@ func (s *scenario) getTwin(ctx context.Context, local types.UID) (*corev1.Pod, e
 		}
 		found = &all[i]
 	}
+
 	if found == nil {
 		return nil, fmt.Errorf("pod %s has no twin", local)
 	}

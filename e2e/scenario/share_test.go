@@ -41,6 +41,7 @@ func TestShareIsKept(t *testing.T) {
 			t.Errorf("peer --share-resources '': %s", r)
 		}
 	})
+
 	s.awaitAllocatable(fmt.Sprint(sharedCPUs), "the share is offered")
 	namespaces := s.createManyNamespaces()
 	tenant := s.asTenant()
@@ -55,6 +56,7 @@ func TestShareIsKept(t *testing.T) {
 		}
 		return nil
 	})
+
 	s.eventually(shortTimeout, "the API server calls the share webhook", func(ctx context.Context) error {
 		_, err := tenant.CoreV1().Pods(namespaces[0]).Create(ctx, tenantPod("large", sharedCPUs+1),
 			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
@@ -64,6 +66,7 @@ func TestShareIsKept(t *testing.T) {
 		}
 		return nil
 	})
+
 	usage := s.trackUsage()
 	failedOpenBefore := s.failedOpen()
 	var refused atomic.Int64
@@ -82,6 +85,7 @@ func TestShareIsKept(t *testing.T) {
 			})
 		}
 	}
+
 	starting.Wait()
 	s.eventually(shortTimeout, "the watch has observed all created pods", usage.checkSynced)
 	failedOpen := s.failedOpen() - failedOpenBefore
@@ -104,6 +108,7 @@ func (s *scenario) failedOpen() (total int64) {
 			total += n
 		}
 	}
+
 	return total
 }
 
@@ -115,9 +120,11 @@ func (s *scenario) createManyNamespaces() []string {
 	for range namespaceCount {
 		local = append(local, s.createNamespace(true))
 	}
+
 	for _, name := range local {
 		remote = append(remote, s.awaitTenantNamespace(name))
 	}
+
 	s.Cleanup(func() {
 		for _, namespace := range remote {
 			if err := s.provider.Kube.CoreV1().Pods(namespace).DeleteCollection(s.ctx, forceDeleteOptions(),
@@ -174,6 +181,7 @@ func (s *scenario) trackUsage() *usageTracker {
 	pods := s.provider.Kube.CoreV1().Pods(metav1.NamespaceAll)
 	initial, err := pods.List(s.ctx, shareListOptions())
 	s.must(err)
+
 	w, err := watchtools.NewRetryWatcherWithContext(s.ctx, initial.ResourceVersion, &cache.ListWatch{
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 			o.LabelSelector = shareListOptions().LabelSelector
@@ -181,6 +189,7 @@ func (s *scenario) trackUsage() *usageTracker {
 		},
 	})
 	s.must(err)
+
 	p := &usageTracker{scenario: s, cpus: map[types.UID]int64{}, seen: map[types.UID]bool{}}
 	var reading sync.WaitGroup
 	reading.Go(func() {
@@ -189,6 +198,7 @@ func (s *scenario) trackUsage() *usageTracker {
 		}
 		p.observe(watch.Event{Type: watch.Error})
 	})
+
 	s.Cleanup(func() {
 		w.Stop()
 		reading.Wait()
@@ -201,6 +211,7 @@ func shareListOptions() metav1.ListOptions { return metav1.ListOptions{LabelSele
 func (p *usageTracker) observe(e watch.Event) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	pod, ok := e.Object.(*corev1.Pod)
 	switch {
 	case !ok:
@@ -212,6 +223,7 @@ func (p *usageTracker) observe(e watch.Event) {
 		p.cpus[pod.UID] = pod.Spec.Containers[0].Resources.Requests.Cpu().Value()
 		p.seen[pod.UID] = true
 	}
+
 	var sum int64
 	for _, cpus := range p.cpus {
 		sum += cpus
@@ -225,8 +237,10 @@ func (p *usageTracker) checkSynced(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, pod := range list.Items {
 		if !p.seen[pod.UID] {
 			return errors.Join(fmt.Errorf("pod %s/%s of %d was not seen", pod.Namespace, pod.Name, len(list.Items)), p.watchErr)

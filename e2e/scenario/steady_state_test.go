@@ -26,22 +26,27 @@ func TestReflectedObjectsAtRest(t *testing.T) {
 	s.eventually(longTimeout, "the namespaces of earlier tests are gone", s.checkNoStaleNamespaces) // writes are counted per cluster
 	const perKind = 10
 	remote := s.awaitTenantNamespace(s.ns)
+
 	for i := range perKind {
 		s.createReflectedObjects(fmt.Sprintf("o-%d", i))
 	}
+
 	for i := range perKind {
 		s.awaitRunning(fmt.Sprintf("o-%d", i))
 	}
+
 	s.eventually(shortTimeout, "all objects are reflected",
 		func(ctx context.Context) error { return s.checkReflected(ctx, remote, perKind) })
 	atProvider := s.countWrites(s.provider, "spillwayd")
 	atConsumer := s.countWrites(s.consumer, "spillwayd")
 	framework.Sleep(s, framework.ShortOrLong(10*time.Second, 10*time.Minute))
 	s.expectNoReflectionWrites("at rest", atProvider, atConsumer)
+
 	for _, cluster := range []*testCluster{s.consumer, s.provider} {
 		s.must(cluster.spillwayd.Restart())
 		s.ensureSpillwaydRunning(cluster)
 	}
+
 	s.createPod(s.remotePod("canary")) // once it runs, the new process has synced the namespace
 	s.awaitRunning("canary")
 	framework.Sleep(s, 5*time.Second)
@@ -58,6 +63,7 @@ func (s *scenario) expectNoReflectionWrites(when string, counted ...*writeCounte
 		if w.cluster == s.provider {
 			got = s.withoutHeartbeats(got, w.start)
 		}
+
 		s.Logf("writes %s, cluster %s: %v", when, w.cluster.Name(), got)
 		for name, n := range got {
 			verb, resource, _ := strings.Cut(name, " ")
@@ -67,12 +73,14 @@ func (s *scenario) expectNoReflectionWrites(when string, counted ...*writeCounte
 			if resource == "configmaps" && w.cluster == s.consumer {
 				continue // the inventory and the cost checkpoint, which TestWriteBudget counts
 			}
+
 			switch resource {
 			case "configmaps", "secrets", "services", "endpointslices", "ingresses", "networkpolicies", "persistentvolumeclaims":
 				unexpected = append(unexpected, fmt.Sprintf("cluster %s: %d × %s", w.cluster.Name(), n, name))
 			}
 		}
 	}
+
 	if len(unexpected) > 0 {
 		s.Fatalf("unexpected writes %s: %s", when, strings.Join(unexpected, "; "))
 	}
@@ -89,6 +97,7 @@ func (s *scenario) createReflectedObjects(name string) {
 	_, err = home.CoreV1().Secrets(s.ns).Create(s.ctx,
 		&corev1.Secret{ObjectMeta: meta, StringData: map[string]string{"k": "v"}}, metav1.CreateOptions{})
 	s.must(err)
+
 	_, err = home.CoreV1().Services(s.ns).Create(s.ctx, &corev1.Service{ObjectMeta: meta, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": name}, Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromString("web")}},
 	}}, metav1.CreateOptions{})
@@ -99,6 +108,7 @@ func (s *scenario) createReflectedObjects(name string) {
 			Ingress:     []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{{NamespaceSelector: &metav1.LabelSelector{}}}}},
 		}}, metav1.CreateOptions{})
 	s.must(err)
+
 	s.createPod(s.remotePod(name, func(pod *corev1.Pod) {
 		pod.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{
 			{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: name}}},
@@ -115,18 +125,22 @@ func (s *scenario) checkReflected(ctx context.Context, remote string, perKind in
 	if err != nil {
 		return err
 	}
+
 	secrets, err := provider.CoreV1().Secrets(remote).List(ctx, ours)
 	if err != nil {
 		return err
 	}
+
 	services, err := provider.CoreV1().Services(remote).List(ctx, ours)
 	if err != nil {
 		return err
 	}
+
 	policies, err := provider.NetworkingV1().NetworkPolicies(remote).List(ctx, ours)
 	if err != nil {
 		return err
 	}
+
 	counts := map[string]int{"configmaps": len(configs.Items), "secrets": len(secrets.Items),
 		"services": len(services.Items), "networkpolicies": len(policies.Items)}
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {

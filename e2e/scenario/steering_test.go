@@ -161,6 +161,7 @@ func (s *scenario) createSharedPVC(name string) {
 		metav1.CreateOptions{})
 	s.must(err)
 	s.Cleanup(func() { s.must(classes.Delete(s.ctx, meta.Name, metav1.DeleteOptions{})) })
+
 	_, err = pvs.Create(s.ctx, &corev1.PersistentVolume{ObjectMeta: meta, Spec: corev1.PersistentVolumeSpec{
 		StorageClassName: meta.Name, AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany},
 		Capacity:               corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")},

@@ -80,11 +80,13 @@ func (s *scenario) testBudgetsAreDeleted(remote string) {
 			return err
 		}
 	}
+
 	s.eventuallyRefused("exceeded quota: spillway,", create("refused", metav1.DryRunAll))
 	s.patchShare(`{"holdDrainsSeconds":60}`)
 	s.Cleanup(func() { s.patchShare(`{"holdDrainsSeconds":null}`) })
 	s.eventually(shortTimeout, "the tenant may create a budget", create("unlabelled"))
 	s.patchShare(`{"holdDrainsSeconds":null}`)
+
 	s.eventually(shortTimeout, "the budget is deleted", func(ctx context.Context) error {
 		list, err := budgets.List(ctx, listOptions())
 		if err == nil && len(list.Items) > 0 {
@@ -105,6 +107,7 @@ func (s *scenario) testEndpointsAreRestricted(remote string) {
 			return err
 		}
 	}
+
 	s.patchShare(`{"ingressClassName":"served"}`)
 	s.Cleanup(func() { s.patchShare(`{"ingressClassName":null,"endpointCIDRs":null}`) })
 	s.eventuallyRefused("share.endpointCIDRs", create(discoveryv1.AddressTypeIPv4, "10.1.2.3"))

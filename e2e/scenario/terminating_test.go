@@ -29,6 +29,7 @@ func TestTenantNamespaceDeleted(t *testing.T) {
 	s.eventually(shortTimeout, "the rejection is reported", func(ctx context.Context) error {
 		return s.checkRejectionReported(ctx, rejectionCase{name: "meanwhile", reason: "RefusedByProvider", message: "being terminated"})
 	})
+
 	_, err = provider.ConfigMaps(remote).Patch(s.ctx, "holds", types.MergePatchType,
 		[]byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
 	s.must(err)
@@ -38,6 +39,7 @@ func TestTenantNamespaceDeleted(t *testing.T) {
 			if err != nil {
 				return err
 			}
+
 			current, err := s.getTwin(ctx, pod.UID)
 			if err := errors.Join(checkReady(pod), err); err != nil {
 				return err
@@ -46,6 +48,7 @@ func TestTenantNamespaceDeleted(t *testing.T) {
 				return fmt.Errorf("twin %s of %s", current.UID, name)
 			}
 		}
+
 		return nil
 	})
 }

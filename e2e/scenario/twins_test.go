@@ -89,6 +89,7 @@ func (s *scenario) createRemoteJob(name string, completions, parallelism int32, 
 	if duration == 0 {
 		annotations = nil
 	}
+
 	_, err := s.consumer.Kube.BatchV1().Jobs(s.ns).Create(s.ctx, &batchv1.Job{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns},
 		Spec: batchv1.JobSpec{

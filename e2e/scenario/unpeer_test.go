@@ -154,6 +154,7 @@ func (s *scenario) createRemoteVolume(name string) (volume string) {
 			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
 		}}}
 	}))
+
 	s.eventually(shortTimeout, "PVC "+name+" is bound", func(ctx context.Context) error {
 		pvc, err := pvcs.Get(ctx, name, getOptions())
 		volume = pvc.Spec.VolumeName
@@ -172,6 +173,7 @@ func (s *scenario) deleteVolume(pvc, volume string) {
 	if err := core.Pods(s.ns).Delete(s.ctx, pvc, metav1.DeleteOptions{}); !apierrors.IsNotFound(err) {
 		s.must(err)
 	}
+
 	s.must(core.PersistentVolumeClaims(s.ns).Delete(s.ctx, pvc, metav1.DeleteOptions{}))
 	s.eventually(shortTimeout, "the PersistentVolume of "+pvc+" is gone", func(ctx context.Context) error {
 		if _, err := core.PersistentVolumes().Get(ctx, volume, getOptions()); !apierrors.IsNotFound(err) {
@@ -232,6 +234,7 @@ func (s *scenario) expectNoFailedPods() {
 			failed = append(failed, fmt.Sprintf("%s: %s", pods[i].Name, describeConditions(&pods[i])))
 		}
 	}
+
 	if len(failed) > 0 {
 		s.Errorf("pods are Failed:\n%s", strings.Join(failed, "\n"))
 	}

@@ -123,10 +123,12 @@ func (s *scenario) expectNoTaintEviction(name string) {
 		}
 		return err
 	})
+
 	s.createPod(s.remotePod(name, func(pod *corev1.Pod) {
 		pod.Spec.NodeName = nodeName
 		withShortTolerations(&pod.Spec)
 	}))
+
 	framework.Consistently(s, 7*time.Second, "a pod that tolerates the taint for 5 s is not evicted", func(ctx context.Context) error {
 		pod, err := s.getPod(ctx, name)
 		if err == nil && pod.DeletionTimestamp != nil {

@@ -52,6 +52,7 @@ func (w *writeCounter) read(ctx context.Context) (map[string]int64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	out := map[string]int64{}
 	for _, r := range lab.DiffRequests(w.since, current) {
 		if !r.IsWrite() || r.Client != w.client || r.Group == "authorization.k8s.io" || r.Subresource == "token" {
@@ -63,6 +64,7 @@ func (w *writeCounter) read(ctx context.Context) (map[string]int64, error) {
 		}
 		out[name] += r.Count
 	}
+
 	return out, nil
 }
 
@@ -88,9 +90,11 @@ func (s *scenario) createRemoteDeployment(name string, replicas int32, mutate ..
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: remoteSpec()},
 		},
 	}
+
 	for _, c := range mutate {
 		c(&d.Spec.Template.Spec)
 	}
+
 	created, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Create(s.ctx, d, metav1.CreateOptions{})
 	s.must(err)
 	return created
@@ -122,6 +126,7 @@ func (s *scenario) checkEmpty(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	twins, err := s.listTwins(ctx)
 	if err != nil {
 		return err
@@ -172,6 +177,7 @@ func (s *scenario) awaitInventory(pods int) {
 		if err != nil {
 			return err
 		}
+
 		var inventory residency.Inventory
 		if err := json.Unmarshal([]byte(stored.Data[residency.InventoryKey]), &inventory); err != nil {
 			return err
@@ -194,6 +200,7 @@ func (s *scenario) awaitCapacity() {
 		if err != nil {
 			return err
 		}
+
 		node, err := s.consumer.Kube.CoreV1().Nodes().Get(ctx, nodeName, getOptions())
 		if err != nil {
 			return err
@@ -227,6 +234,7 @@ func (s *scenario) withoutHeartbeats(writes map[string]int64, since time.Time) m
 		FieldSelector: fields.OneTermEqualSelector("metadata.name", v1alpha1.RequestsConfigMap).String(),
 	})
 	s.must(err)
+
 	const patch = "patch configmaps"
 	out := maps.Clone(writes)
 	for _, requests := range list.Items {
@@ -236,6 +244,7 @@ func (s *scenario) withoutHeartbeats(writes map[string]int64, since time.Time) m
 			out[patch] -= int64(elapsed/time.Minute) + 1
 		}
 	}
+
 	if out[patch] <= 0 {
 		delete(out, patch)
 	}
@@ -359,6 +368,7 @@ func (s *scenario) startWatch(run func(context.Context), synced <-chan struct{})
 		cancel()
 		done.Wait()
 	})
+
 	select {
 	case <-synced:
 	case <-time.After(shortTimeout):

@@ -34,11 +34,13 @@ func (r *runner) compileAll(ctx context.Context, packages []testPackage) (_ []te
 			return nil, err
 		}
 	}
+
 	packages = slices.DeleteFunc(packages, func(p testPackage) bool { return len(p.tests) == 0 })
 	parts := map[string][]*testPackage{}
 	for i, p := range packages {
 		parts[p.path] = append(parts[p.path], &packages[i])
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(2) // linking dominates, and uses little more than one core
 	g.Go(func() error { return r.buildTest2JSON(ctx) })
@@ -57,6 +59,7 @@ func listPackages(ctx context.Context, patterns []string) ([]testPackage, error)
 	if err != nil {
 		return nil, fmt.Errorf("list the packages %s: %w", strings.Join(patterns, " "), err)
 	}
+
 	var all []testPackage
 	for decoder := json.NewDecoder(strings.NewReader(string(out))); ; {
 		var p struct {
@@ -68,11 +71,13 @@ func listPackages(ctx context.Context, patterns []string) ([]testPackage, error)
 		} else if err != nil {
 			return nil, fmt.Errorf("read the list of packages: %w", err)
 		}
+
 		tests := append(p.TestGoFiles, p.XTestGoFiles...)
 		path := strings.TrimPrefix(p.ImportPath, module)
 		if len(tests) == 0 {
 			continue
 		}
+
 		n, err := readRequirements(p.Dir, append(p.GoFiles, tests...))
 		if errors.Is(err, errNoRequirements) {
 			continue
@@ -80,10 +85,12 @@ func listPackages(ctx context.Context, patterns []string) ([]testPackage, error)
 		if err != nil {
 			return nil, fmt.Errorf("package %s: %w", path, err)
 		}
+
 		names, err := scenarioTests(path, p.Dir, tests)
 		if err != nil {
 			return nil, fmt.Errorf("package %s: %w", path, err)
 		}
+
 		for _, part := range n {
 			all = append(all, testPackage{path: path, dir: p.Dir, tests: names, requirements: part})
 		}
@@ -103,10 +110,12 @@ func scenarioTests(path, dir string, files []string) (names []string, err error)
 		if !strings.HasPrefix(path, "e2e/") && !privileged.Match(text) {
 			continue
 		}
+
 		for _, match := range test.FindAllSubmatch(text, -1) {
 			names = append(names, string(match[1]))
 		}
 	}
+
 	return names, nil
 }
 
@@ -121,6 +130,7 @@ func (r *runner) compile(ctx context.Context, parts []*testPackage) error {
 		name = name + "-race"
 		args = append(args, "-race")
 	}
+
 	binary := filepath.Join(r.work, name+".test")
 	cmd := exec.CommandContext(ctx, "go", append(args, "-o", binary, ".")...)
 	cmd.Dir = p.dir
@@ -128,6 +138,7 @@ func (r *runner) compile(ctx context.Context, parts []*testPackage) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("compile the tests of %s: %w\n%s", p.path, err, out)
 	}
+
 	for _, part := range parts {
 		part.binary = binary
 	}

@@ -43,6 +43,7 @@ func availableMemory() (int64, error) {
 		return 0, fmt.Errorf("read available memory: %w", err)
 	}
 	defer f.Close()
+
 	const reserve = 1 << 30
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == "MemAvailable:" {

@@ -103,10 +103,12 @@ func (r *result) read(events io.Reader, log io.Writer) error {
 		}
 		r.record(e)
 	}
+
 	for _, t := range r.running { // the process exited while these tests were running
 		t.action = "fail"
 		r.tests = append(r.tests, t)
 	}
+
 	if r.failed() || len(r.tests) == 0 {
 		r.packageOutput = outside.String()
 	}
@@ -121,6 +123,7 @@ func (r *result) record(e event) {
 		t = &testResult{name: name}
 		r.running[name] = t
 	}
+
 	switch e.Action {
 	case "output":
 		t.chunks = append(t.chunks, outputChunk{e.Test, e.Output})
@@ -138,6 +141,7 @@ func (r *result) record(e event) {
 		if isSubtest {
 			return
 		}
+
 		t.action = e.Action
 		t.took = time.Duration(e.Elapsed * float64(time.Second))
 		delete(r.running, name)
@@ -163,6 +167,7 @@ func slowest(results []result, n int) []string {
 		path string
 		*testResult
 	}
+
 	var all []row
 	for _, r := range results {
 		dir, _, _ := strings.Cut(r.path, " ") // strip the suffix that names a part
@@ -170,6 +175,7 @@ func slowest(results []result, n int) []string {
 			all = append(all, row{dir, t})
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b row) int { return cmp.Compare(b.took, a.took) })
 	var out []string
 	for _, t := range all[:min(n, len(all))] {

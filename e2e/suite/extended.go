@@ -58,6 +58,7 @@ func parseExtendedFlags(args []string, out io.Writer) (*extendedRun, error) {
 		fmt.Fprintln(out, extendedUsage)
 		flags.PrintDefaults()
 	}
+
 	err := flags.Parse(args)
 	if err != nil {
 		return nil, err
@@ -68,6 +69,7 @@ func parseExtendedFlags(args []string, out io.Writer) (*extendedRun, error) {
 	if e.pattern, err = regexp.Compile(*parts); err != nil {
 		return nil, fmt.Errorf("-parts: %w", err)
 	}
+
 	return e, nil
 }
 
@@ -77,10 +79,12 @@ func runExtended(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	root, err := gobuild.CheckoutRoot()
 	if err != nil {
 		return err
 	}
+
 	e.checkout = checkout(root)
 	packages, err := listPackages(ctx, []string{module + "..."})
 	if err != nil {
@@ -102,14 +106,17 @@ func (e *extendedRun) run(ctx context.Context, packages []testPackage, runBatch 
 	if e.passes, err = readRecord(string(e.checkout)); err != nil {
 		return err
 	}
+
 	all := extendedParts(packages, e.passes, func(commit string) int { return e.checkout.age(ctx, commit) })
 	maps.DeleteFunc(e.passes, func(name string, _ pass) bool {
 		return !slices.ContainsFunc(all, func(p extendedPart) bool { return p.name() == name })
 	})
+
 	all = slices.DeleteFunc(all, func(p extendedPart) bool { return !e.pattern.MatchString(p.name()) })
 	if len(all) == 0 {
 		return fmt.Errorf("no part matches %q: names look like \"short e2e/joined\", \"make test-race\" and \"long e2e/pools\"", e.pattern)
 	}
+
 	stale := slices.DeleteFunc(slices.Clone(all), func(p extendedPart) bool { return p.age == ageCurrent && !e.dirty })
 	if e.dirty {
 		fmt.Fprintln(e.reporter.out, "The checkout has uncommitted changes, so no pass is current or will be recorded.")
@@ -117,6 +124,7 @@ func (e *extendedRun) run(ctx context.Context, packages []testPackage, runBatch 
 	if !e.status && !e.check {
 		stale, err = e.runPiece(ctx, stale, runBatch)
 	}
+
 	e.printStatus(stale, len(all))
 	if e.check && len(stale) > 0 {
 		return fmt.Errorf("run `make test-extended` until no part is left, and commit %s", recordPath)
@@ -134,6 +142,7 @@ func (e *extendedRun) runPiece(ctx context.Context, stale []extendedPart, runBat
 			errs = append(errs, e.passes.write(string(e.checkout)))
 		}
 	}
+
 	end := time.Now().Add(e.piece)
 	for waiting, first := slices.Clone(stale), true; len(waiting) > 0 && ctx.Err() == nil; first = false {
 		if !first && waiting[0].takes > time.Until(end) {
@@ -146,6 +155,7 @@ func (e *extendedRun) runPiece(ctx context.Context, stale []extendedPart, runBat
 		err := runBatch(ctx, batch, onPass)
 		errs = append(errs, err)
 	}
+
 	return stale, errors.Join(append(errs, ctx.Err())...)
 }
 
@@ -163,13 +173,16 @@ func (e *extendedRun) runBatch(ctx context.Context, batch []extendedPart, onPass
 		if err := cmd.Run(); err != nil {
 			return fmt.Errorf("%s: %w", batch[0].name(), err)
 		}
+
 		onPass(batch[0].name(), time.Since(start))
 		return nil
 	}
+
 	var packages []testPackage
 	for _, p := range batch {
 		packages = append(packages, p.testPackage)
 	}
+
 	o := options{tier: tierAll, strict: true, long: f == formLong, logs: filepath.Join("bin", "test-logs", string(f))}
 	return runPackages(ctx, o, packages, e.reporter, func(r result) { onPass(string(f)+" "+r.path, r.took) })
 }
@@ -182,6 +195,7 @@ func (e *extendedRun) printStatus(stale []extendedPart, total int) {
 		fmt.Fprintf(out, "All %d parts of the extended tier have a current pass.\n", total)
 		return
 	}
+
 	fmt.Fprintf(out, "%d of %d parts of the extended tier have no current pass. `make test-extended` needs about %.0f minutes for them. "+
 		"The stalest:\n", len(stale), total, estimate(stale, e.capacity).Minutes())
 	for _, p := range stale[:min(len(stale), maxRows)] {

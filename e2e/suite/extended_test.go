@@ -59,12 +59,14 @@ func (f *extendedFixture) run(args ...string) (started []string, output string, 
 	for i, tier := range []string{tierExtended, tierExtended, tierPresubmit} {
 		packages = append(packages, testPackage{path: "abc"[i : i+1], requirements: requirements{tier: tier, cores: 2, takes: 12 * time.Minute}})
 	}
+
 	var out strings.Builder
 	synctest.Test(f.T, func(t *testing.T) {
 		var e *extendedRun
 		if e, err = parseExtendedFlags(args, &out); err != nil {
 			return
 		}
+
 		e.checkout = f.checkout
 		e.capacity = ciMachine()
 		err = e.run(t.Context(), packages, func(_ context.Context, batch []extendedPart, onPass func(string, time.Duration)) (err error) {
@@ -77,6 +79,7 @@ func (f *extendedFixture) run(args ...string) (started []string, output string, 
 				}
 				onPass(p.name(), p.takes)
 			}
+
 			return err
 		})
 	})
@@ -138,6 +141,7 @@ func TestExtended_RecordsOnlyPassesOfACommit(t *testing.T) {
 	f.commit()
 	f.failing = "short a"
 	f.expectPiece([]string{"-parts", "short"}, "short a", "short b")
+
 	head, _, err := f.checkout.head(t.Context())
 	got, readErr := readRecord(string(f.checkout))
 	want := record{"short a": {"0123456789ab", 2 * time.Minute}, "short b": {head, 12 * time.Minute}}

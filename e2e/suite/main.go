@@ -95,18 +95,21 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.BoolVar(&o.long, "long", false, "use the full repetition counts and durations")
 	flags.StringVar(&o.logs, "logs", filepath.Join("bin", "test-logs"), "`directory` for the log of each package")
 	flags.DurationVar(&o.timeout, "timeout", 0, "timeout per package (default 40m, and 2h with -long)")
+
 	flags.Usage = func() {
 		fmt.Fprintln(out, "Runs the scenarios in parallel: as many packages at a time as fit the machine.\n\n"+
 			"  go run ./e2e/suite [flags] [packages, ./... by default]\n\nExamples:\n"+
 			"  go run ./e2e/suite -run TestPeer\n  go run ./e2e/suite -long ./e2e/joined\n  go run ./e2e/suite extended -help\n\nFlags:")
 		flags.PrintDefaults()
 	}
+
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	if tiers := []string{tierMain, tierPresubmit, tierExtended, tierE2E, tierAll}; !slices.Contains(tiers, o.tier) {
 		return o, fmt.Errorf("-tier %q is unknown: use one of %s", o.tier, strings.Join(tiers, ", "))
 	}
+
 	o.patterns = flags.Args()
 	if len(o.patterns) == 0 {
 		o.patterns = []string{"./..."}
@@ -119,10 +122,12 @@ func runCommand(ctx context.Context, args []string, out io.Writer) error {
 	if len(args) > 0 && args[0] == tierExtended {
 		return runExtended(ctx, args[1:], out)
 	}
+
 	o, err := parseFlags(args, out)
 	if err != nil {
 		return err
 	}
+
 	packages, err := listPackages(ctx, o.patterns)
 	if err != nil {
 		return err
@@ -135,6 +140,7 @@ func runPackages(ctx context.Context, o options, packages []testPackage, rep *re
 	if o.long {
 		o.timeout = cmp.Or(o.timeout, longTimeout)
 	}
+
 	o.timeout = cmp.Or(o.timeout, shortTimeout)
 	work, err := filepath.Abs(filepath.Join("bin", "tests"))
 	if err != nil {
@@ -143,12 +149,14 @@ func runPackages(ctx context.Context, o options, packages []testPackage, rep *re
 	if err := os.MkdirAll(o.logs, 0o755); err != nil {
 		return fmt.Errorf("create log directory: %w", err)
 	}
+
 	r := &runner{options: o, work: work, reporter: rep, pair: newSharedPair(o.logs), onPass: onPass}
 	defer func() {
 		if err := r.pair.down(context.WithoutCancel(ctx)); err != nil {
 			r.reporter.logf("failed to remove the shared clusters: %v", err)
 		}
 	}()
+
 	if err := os.Setenv(tuning.EnableEnv, "1"); err != nil {
 		return err
 	}
@@ -165,10 +173,12 @@ func (r *runner) buildAndRun(ctx context.Context, packages []testPackage) (err e
 	if _, err := lab.Binaries(ctx, out, programs...); err != nil {
 		return err
 	}
+
 	r.reporter.logf("building spillway and spillwayd")
 	if r.environment, err = lab.Build(ctx, out); err != nil {
 		return err
 	}
+
 	r.reporter.logf("compiling the scenarios")
 	if packages, err = r.compileAll(ctx, packages); err != nil {
 		return err
@@ -176,10 +186,12 @@ func (r *runner) buildAndRun(ctx context.Context, packages []testPackage) (err e
 	if err := r.prebuild(ctx, packages); err != nil {
 		return err
 	}
+
 	capacity, err := machineCapacity()
 	if err != nil {
 		return err
 	}
+
 	r.reporter.logf("the machine has %g cores and %d GiB available", capacity.cores, capacity.memory>>30)
 	results, missed := r.runAll(ctx, packages, capacity)
 	if ctx.Err() != nil { // killed tests could not clean up

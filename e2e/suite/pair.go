@@ -52,13 +52,16 @@ func (p *sharedPair) acquire(ctx context.Context, n requirements) (environment [
 	if !n.pair || len(framework.MissingPrerequisites()) > 0 { // the tests report missing prerequisites themselves
 		return nil, nil
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.clusters != nil && p.clusters.Tunnel && !n.tunnel {
 		if err := p.downLocked(ctx); err != nil {
 			return nil, err
 		}
 	}
+
 	switch {
 	case p.clusters == nil:
 		err = p.startLocked(ctx, n.tunnel)
@@ -71,6 +74,7 @@ func (p *sharedPair) acquire(ctx context.Context, n requirements) (environment [
 	if p.before, err = p.snapshotLocked(ctx); err != nil {
 		return nil, err
 	}
+
 	return []string{framework.SharedPairEnv + "=" + p.clusters.Lab.Name()}, nil
 }
 
@@ -80,20 +84,24 @@ func (p *sharedPair) startLocked(ctx context.Context, tunnel bool) error {
 		return err
 	}
 	defer log.Close()
+
 	d, err := framework.Start(ctx, framework.Options{Metrics: true, Debug: true, Serve: true, Tunnel: tunnel, Progress: log})
 	if err != nil {
 		return err
 	}
+
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	ready := make(chan struct{})
 	done := make(chan error, 1)
 	go func() { done <- d.Lab.Serve(serving, func() { close(ready) }) }()
+
 	select {
 	case <-ready:
 	case err := <-done:
 		cancel()
 		return errors.Join(err, d.Down(ctx))
 	}
+
 	p.clusters = d
 	p.stop = func() {
 		cancel()
@@ -121,9 +129,11 @@ func (p *sharedPair) release(ctx context.Context, n requirements) error {
 	p.addUsers(n, -1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if !n.pair || p.clusters == nil {
 		return nil
 	}
+
 	var leftoverErr error
 	if ctx.Err() == nil {
 		leftoverErr = framework.PollUntil(ctx, cleanupTimeout, p.checkUnchangedLocked)
@@ -139,6 +149,7 @@ func (p *sharedPair) checkUnchangedLocked(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var diffs []string
 	for cluster, before := range p.before {
 		for _, diff := range footprint.Diff(before, now[cluster]) {
@@ -147,9 +158,11 @@ func (p *sharedPair) checkUnchangedLocked(ctx context.Context) error {
 			}
 		}
 	}
+
 	if len(diffs) == 0 {
 		return nil
 	}
+
 	slices.Sort(diffs)
 	const maxDiffs = 30
 	return fmt.Errorf("the package did not restore the shared clusters:\n%s", strings.Join(diffs[:min(maxDiffs, len(diffs))], "\n"))
@@ -162,19 +175,23 @@ func isExpectedDiff(diff string) bool {
 	if strings.HasPrefix(rest, "certificatesigningrequests.") { // garbage collected after an hour
 		return true
 	}
+
 	lease, isLease := strings.CutPrefix(diff, "+ leases.coordination.k8s.io "+v1alpha1.SystemNamespace+"/")
 	// created by agents shortly after they start
 	if isLease && (lease == v1alpha1.RoutesLease || strings.HasPrefix(lease, v1alpha1.GatewayPrefix)) {
 		return true
 	}
+
 	// written a few seconds after peering
 	if strings.HasPrefix(diff, "+ configmaps "+v1alpha1.SystemNamespace+"/"+v1alpha1.InventoryPrefix) {
 		return true
 	}
+
 	// written with the first offloaded pod, and deleted with the Peering
 	if strings.HasPrefix(rest, "configmaps "+v1alpha1.SystemNamespace+"/"+meter.CheckpointPrefix) {
 		return true
 	}
+
 	object, _, _ := strings.Cut(rest, ": ")
 	return sign == "~" && (strings.HasPrefix(object, "peerings.") || strings.Contains(object, "spillway"))
 }

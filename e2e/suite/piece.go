@@ -37,6 +37,7 @@ func extendedParts(packages []testPackage, passes record, age func(commit string
 	for _, p := range plan(packages, tierExtended, false) {
 		parts = append(parts, extendedPart{form: formShort, testPackage: p})
 	}
+
 	for _, args := range []string{
 		"test-race", "test-versions VERSIONS=1.31", "test-versions VERSIONS=1.31,1.37", "test-versions VERSIONS=1.37,1.31",
 		"unprivileged-demo", "unprivileged-images",
@@ -44,12 +45,14 @@ func extendedParts(packages []testPackage, passes record, age func(commit string
 		parts = append(parts, extendedPart{form: formMake,
 			testPackage: testPackage{path: args, requirements: requirements{takes: 15 * time.Minute}}})
 	}
+
 	for _, p := range packages {
 		if !p.long {
 			p.takes *= longFormFactor
 		}
 		parts = append(parts, extendedPart{form: formLong, testPackage: p})
 	}
+
 	ages := map[string]int{}
 	for i := range parts {
 		p := &parts[i]
@@ -60,6 +63,7 @@ func extendedParts(packages []testPackage, passes record, age func(commit string
 		p.age = ages[p.last.commit]
 		p.takes = cmp.Or(p.last.took, p.takes)
 	}
+
 	slices.SortStableFunc(parts, func(a, b extendedPart) int { return cmp.Compare(b.age, a.age) })
 	return parts
 }
@@ -89,6 +93,7 @@ func estimate(parts []extendedPart, capacity requirements) (total time.Duration)
 		}
 		byForm[p.form] = append(byForm[p.form], p.testPackage)
 	}
+
 	for f, packages := range byForm {
 		total += replay(plan(packages, tierAll, f == formLong), capacity)
 	}

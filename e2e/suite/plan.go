@@ -43,6 +43,7 @@ func plan(packages []testPackage, tier string, long bool) []testPackage {
 		}
 		return 1
 	}
+
 	slices.SortStableFunc(packages, func(a, b testPackage) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(b.takes, a.takes), cmp.Compare(a.path, b.path))
 	})
@@ -70,6 +71,7 @@ func nextRunnable(waiting []testPackage, running []requirements, capacity requir
 			break
 		}
 	}
+
 	return -1
 }
 
@@ -86,11 +88,13 @@ func replay(waiting []testPackage, capacity requirements) time.Duration {
 			waiting = slices.Delete(waiting, i, i+1)
 			continue
 		}
+
 		now = slices.Min(ends)
 		i := slices.Index(ends, now)
 		running = slices.Delete(running, i, i+1)
 		ends = slices.Delete(ends, i, i+1)
 	}
+
 	return now
 }
 

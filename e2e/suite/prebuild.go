@@ -34,11 +34,13 @@ func (r *runner) prebuild(ctx context.Context, packages []testPackage) error {
 		if !runs || !program.wanted || len(framework.MissingPrerequisites()) > 0 {
 			continue
 		}
+
 		r.reporter.logf("building %s, which takes minutes the first time", program.what)
 		// the test reports ErrNoHistory itself
 		if _, err := program.build(ctx); err != nil && !errors.Is(err, lab.ErrNoHistory) {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -41,22 +41,26 @@ func readRecord(root string) (record, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	r := record{}
 	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue
 		}
+
 		fields := recordLine.FindStringSubmatch(line)
 		if fields == nil {
 			return nil, fmt.Errorf("%s:%d: %q is not COMMIT DURATION PART: fix or delete the line", recordPath, i+1, line)
 		}
+
 		took, err := time.ParseDuration(fields[2])
 		if err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", recordPath, i+1, err)
 		}
 		r[fields[3]] = pass{commit: fields[1], took: took}
 	}
+
 	return r, nil
 }
 
@@ -104,6 +108,7 @@ func (c checkout) age(ctx context.Context, commit string) int {
 	if commit == "" {
 		return ageNever
 	}
+
 	changed, err := c.git(ctx, "diff", "--name-only", commit, "HEAD", "--", exceptRecord)
 	if err != nil {
 		return ageNever
@@ -111,6 +116,7 @@ func (c checkout) age(ctx context.Context, commit string) int {
 	if changed == "" {
 		return ageCurrent
 	}
+
 	count, _ := c.git(ctx, "rev-list", "--count", commit+"..HEAD")
 	n, _ := strconv.Atoi(count)
 	return max(n, 1) // also if HEAD is older than the pass

@@ -27,17 +27,20 @@ func (t *reporter) packageDone(r result) {
 	for _, skip := range r.skips {
 		t.logf("%s: %s", r.path, skip)
 	}
+
 	if !r.failed() {
 		t.logf("%s: ok, %s (expected %s), %d tests, %.1f cores busy without real nodes, %.1f on the whole machine", r.path,
 			round(r.took), round(r.declared), len(r.tests), r.cpuTime.Seconds()/r.took.Seconds(), r.machineCPU.Seconds()/r.took.Seconds())
 		return
 	}
+
 	t.logf("%s: FAILED after %s", r.path, round(r.took))
 	for _, test := range r.tests {
 		if test.action == "fail" {
 			fmt.Fprint(t.out, test.output())
 		}
 	}
+
 	fmt.Fprint(t.out, r.packageOutput)
 	if r.err != nil {
 		fmt.Fprintln(t.out, r.err)
@@ -71,9 +74,11 @@ func (t *reporter) summarize(results []result, missed []string) error {
 			packageErrors++
 		}
 	}
+
 	if len(results) > 0 {
 		t.logf("the slowest tests:\n%s", strings.Join(slowest(results, 10), "\n"))
 	}
+
 	t.printFailures(results)
 	fmt.Fprintf(t.out, "%d passed, %d failed, %d skipped\n", count["pass"], count["fail"], count["skip"])
 	switch {
@@ -84,5 +89,6 @@ func (t *reporter) summarize(results []result, missed []string) error {
 	case count["fail"]+packageErrors > 0:
 		return errors.New("there are failures, see above")
 	}
+
 	return nil
 }

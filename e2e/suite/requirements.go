@@ -44,6 +44,7 @@ func readRequirements(dir string, files []string) ([]requirements, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for line := range strings.Lines(string(text)) {
 			rest, ok := strings.CutPrefix(strings.TrimSpace(line), needsDirective)
 			if !ok {
@@ -56,6 +57,7 @@ func readRequirements(dir string, files []string) ([]requirements, error) {
 			all = append(all, n)
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b requirements) int { return cmp.Compare(len(a.only), len(b.only)) })
 	switch {
 	case len(all) == 0:
@@ -65,6 +67,7 @@ func readRequirements(dir string, files []string) ([]requirements, error) {
 	case len(all) > 1 && len(all[1].only) == 0:
 		return nil, errors.New("it declares its requirements twice: only one line may omit only=")
 	}
+
 	parts := map[string]bool{}
 	for _, n := range all[1:] {
 		if i := slices.IndexFunc(n.only, func(test string) bool { return slices.Contains(all[0].excluded, test) }); i >= 0 {
@@ -76,6 +79,7 @@ func readRequirements(dir string, files []string) ([]requirements, error) {
 		parts[n.part] = true
 		all[0].excluded = append(all[0].excluded, n.only...)
 	}
+
 	return all, nil
 }
 
@@ -115,9 +119,11 @@ func parseNeeds(text string) (requirements, error) {
 			return n, fmt.Errorf("%s%s: %q: %w", needsDirective, text, word, err)
 		}
 	}
+
 	if len(n.only) == 1 {
 		n.part = cmp.Or(n.part, n.only[0])
 	}
+
 	switch {
 	case n.tier == tierMain && n.pair:
 		return n, fmt.Errorf("%s%s: the shared pair has real nodes, which the main tier must not need", needsDirective, text)

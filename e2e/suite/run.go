@@ -37,6 +37,7 @@ func (r *runner) runAll(ctx context.Context, waiting []testPackage, capacity req
 	for _, p := range waiting {
 		r.pair.addUsers(p.requirements, 1)
 	}
+
 	finished := make(chan result)
 	var running []testPackage
 	for {
@@ -48,21 +49,25 @@ func (r *runner) runAll(ctx context.Context, waiting []testPackage, capacity req
 			go func() { finished <- r.runPackage(ctx, p) }()
 			continue
 		}
+
 		if len(running) == 0 {
 			break
 		}
+
 		res := <-finished
 		running = slices.DeleteFunc(running, func(p testPackage) bool { return p.name() == res.path })
 		if ctx.Err() != nil {
 			missed = append(missed, res.path)
 			continue
 		}
+
 		r.reporter.packageDone(res)
 		if r.onPass != nil && !res.failed() {
 			r.onPass(res)
 		}
 		done = append(done, res)
 	}
+
 	for _, p := range waiting {
 		missed = append(missed, p.name())
 	}
@@ -86,10 +91,12 @@ func (r *runner) runPackage(ctx context.Context, p testPackage) result {
 	if err == nil {
 		res = r.runTests(ctx, p, environment)
 	}
+
 	res.err = errors.Join(res.err, r.pair.release(ctx, p.requirements))
 	if r.strict {
 		res.err = errors.Join(res.err, res.skipError())
 	}
+
 	res.declared = p.takes
 	res.took = time.Since(start)
 	res.machineCPU = machineCPUTime() - cpuBefore
@@ -106,6 +113,7 @@ func (r *runner) runTests(ctx context.Context, p testPackage, environment []stri
 		return res
 	}
 	defer log.Close()
+
 	cmd := exec.CommandContext(ctx, p.binary, "-test.v=test2json", "-test.count=1", "-test.run="+p.pattern(r.run),
 		"-test.timeout="+r.timeout.String())
 	cmd.Dir = p.dir
@@ -113,6 +121,7 @@ func (r *runner) runTests(ctx context.Context, p testPackage, environment []stri
 	if r.long {
 		cmd.Env = append(cmd.Env, framework.LongEnv+"=1")
 	}
+
 	// Linux shares CPU fairly between sessions, so a CPU-heavy package cannot starve the others
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -121,6 +130,7 @@ func (r *runner) runTests(ctx context.Context, p testPackage, environment []stri
 		res.err = fmt.Errorf("start the tests: %w", err)
 		return res
 	}
+
 	finished := make(chan error, 1)
 	go func() {
 		finished <- cmd.Wait()
@@ -131,6 +141,7 @@ func (r *runner) runTests(ctx context.Context, p testPackage, environment []stri
 	if err := <-finished; err != nil && !res.failed() {
 		res.err = errors.Join(res.err, err)
 	}
+
 	if ctx.Err() != nil { // wait for the killed processes to exit: until then their labs count as in use
 		_ = framework.PollUntil(context.WithoutCancel(ctx), 10*time.Second, func(context.Context) error {
 			if err := syscall.Kill(-cmd.Process.Pid, 0); err == nil {
@@ -139,6 +150,7 @@ func (r *runner) runTests(ctx context.Context, p testPackage, environment []stri
 			return nil
 		})
 	}
+
 	res.took = time.Since(start)
 	res.cpuTime = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	return res
@@ -156,6 +168,7 @@ func (r *runner) startWithTest2JSON(tests *exec.Cmd, p testPackage) (events io.R
 	}
 	defer from.Close()
 	defer to.Close()
+
 	converter := exec.Command(r.test2jsonPath(), "-t", "-p", p.path)
 	converter.Stdin = from
 	if events, err = converter.StdoutPipe(); err != nil {
@@ -164,6 +177,7 @@ func (r *runner) startWithTest2JSON(tests *exec.Cmd, p testPackage) (events io.R
 	if err := converter.Start(); err != nil {
 		return nil, nil, err
 	}
+
 	stop = sync.OnceFunc(func() {
 		_ = converter.Process.Kill() // it has exited, or its output is no longer read
 		_ = converter.Wait()
@@ -174,5 +188,6 @@ func (r *runner) startWithTest2JSON(tests *exec.Cmd, p testPackage) (events io.R
 		stop()
 		return nil, nil, err
 	}
+
 	return events, stop, nil
 }

@@ -31,6 +31,7 @@ func TestParseNeeds(t *testing.T) {
 			}
 		})
 	}
+
 	for text, want := range map[string]string{"cpus=1": "valid keys are", "memory=lots": "memory=lots",
 		"pair=of socks": "for one without", "takes=4": "takes=4", "main pair": "real nodes",
 		"only=TestA,TestB": "needs name=", "name=all": "has none"} {
@@ -69,6 +70,7 @@ func TestScenarioTests(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for path, want := range map[string][]string{"tunnel": {"TestB"}, "e2e/joined": {"TestA", "TestB"}} {
 		t.Run(path, func(t *testing.T) {
 			if got, err := scenarioTests(path, dir, []string{"a_test.go", "b_test.go"}); err != nil || !slices.Equal(got, want) {
@@ -89,12 +91,14 @@ func TestReadRequirements_FromAnyFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if all, err := readRequirements(dir, []string{"a.go", "b.go"}); err != nil || len(all) != 1 || all[0].cores != 1 {
 		t.Errorf("got %+v, %v", all, err)
 	}
 	if _, err := readRequirements(dir, []string{"a.go"}); err != errNoRequirements {
 		t.Errorf("a package without requirements: %v", err)
 	}
+
 	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only some tests": {"a.go", "d.go"},
 		"two lines list TestA": {"b.go", "d.go", "e.go"}, "two lines have name=ac": {"b.go", "d.go", "f.go"}} {
 		t.Run(want, func(t *testing.T) {
@@ -103,16 +107,19 @@ func TestReadRequirements_FromAnyFile(t *testing.T) {
 			}
 		})
 	}
+
 	all, err := readRequirements(dir, []string{"d.go", "b.go"})
 	if err != nil || len(all) != 2 {
 		t.Fatalf("got %+v, %v", all, err)
 	}
+
 	for i, want := range []string{"^(TestB|TestBoth)$", "^(TestA)$"} { // there is no TestC
 		p := testPackage{requirements: all[i]}
 		if p.tests, err = p.selectTests([]string{"TestA", "TestB", "TestBoth"}, ""); err != nil || p.pattern("") != want {
 			t.Errorf("part %d runs %s, %v; want %s", i, p.pattern(""), err, want)
 		}
 	}
+
 	p := testPackage{requirements: all[0]}
 	if p.tests, err = p.selectTests([]string{"TestA", "TestB", "TestBoth"}, "TestB$/One"); err != nil ||
 		p.pattern("TestB$/One") != "^(TestB)$/One" {
@@ -134,6 +141,7 @@ func TestPlan(t *testing.T) {
 			}
 		})
 	}
+
 	if longOnly := []testPackage{{requirements: requirements{long: true}}}; len(plan(longOnly, tierAll, false)) != 0 ||
 		len(plan(longOnly, tierAll, true)) != 1 {
 		t.Error("a part that says long must run in the long form, and only there")
@@ -157,6 +165,7 @@ func TestSkipError(t *testing.T) {
 	if err := clean.skipError(); err != nil {
 		t.Errorf("without a skip: %v", err)
 	}
+
 	if err := skipped.skipError(); err == nil || !strings.Contains(err.Error(), "TestA/B was skipped: a_test.go:7: needs root") {
 		t.Errorf("got %v, want the subtest and its reason", err)
 	}
@@ -171,6 +180,7 @@ func TestNextRunnable(t *testing.T) {
 		pkg("large", requirements{cores: 0.1, memory: 9, takes: 2 * time.Minute}),
 		pkg("wide", requirements{cores: 0.1, memory: 9, takes: 2 * time.Minute}),
 	}
+
 	waiting = plan(waiting, tierAll, false)
 	var steps []string
 	var running []testPackage
@@ -180,14 +190,17 @@ func TestNextRunnable(t *testing.T) {
 			running = running[1:]
 			continue
 		}
+
 		running = append(running, waiting[i])
 		names := ""
 		for _, p := range running {
 			names += " " + p.path
 		}
+
 		steps = append(steps, strings.TrimSpace(names))
 		waiting = append(waiting[:i:i], waiting[i+1:]...)
 	}
+
 	want := []string{"long", "long large", "long large small", "small wide", "greedy"}
 	if d := cmp.Diff(want, steps); d != "" {
 		t.Errorf("concurrent packages (-want +got):\n%s", d)
@@ -236,10 +249,12 @@ func TestRead(t *testing.T) {
 	if err := r.read(strings.NewReader(sampleEvents), &log); err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, o := range r.tests {
 		got = append(got, strings.TrimSpace(o.name+" "+o.action+" "+o.waited.String()+" "+strings.TrimSpace(o.output())))
 	}
+
 	want := []string{"TestA pass 2s", "TestB fail 0s b_test.go:7: it is wrong\n        because", "TestC skip 0s", "TestD fail 0s last words"}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("tests (-want +got):\n%s", d)
@@ -247,16 +262,19 @@ func TestRead(t *testing.T) {
 	if !r.failed() || !strings.Contains(r.packageOutput, "panic: no") || !strings.Contains(log.String(), "=== RUN   TestA") {
 		t.Errorf("failed %t, outside %q, log %q", r.failed(), r.packageOutput, log.String())
 	}
+
 	var out strings.Builder
 	rep := newReporter(&out)
 	rep.packageDone(r)
 	err := rep.summarize([]result{r}, []string{"e2e/y"})
+
 	for _, want := range []string{"TestC was skipped: c_test.go:7: needs root", "it is wrong", "panic: no",
 		"1 passed, 2 failed, 1 skipped\n", "waiting for     2s  e2e/x TestA"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("output lacks %q:\n%s", want, out.String())
 		}
 	}
+
 	if _, end, _ := strings.Cut(out.String(), "the slowest tests"); !strings.Contains(end, "b_test.go:7: it is wrong\n        because\nTestD failed") {
 		t.Errorf("the summary lacks the failed tests and their reasons:\n%s", end)
 	}
@@ -274,22 +292,27 @@ echo "--- FAIL: TestX (0.00s)"
 echo FAIL
 exit 1
 `
+
 	binary := filepath.Join(t.TempDir(), "x.test")
 	if err := os.WriteFile(binary, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	r := &runner{options: options{logs: t.TempDir(), timeout: time.Minute}, work: t.TempDir(), environment: []string{"SPILLWAY_X=y"}}
 	if err := r.buildTest2JSON(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	got := r.runTests(t.Context(), testPackage{path: "e2e/x", dir: t.TempDir(), binary: binary, tests: []string{"TestX"}}, nil)
 	if len(got.tests) != 1 || got.tests[0].action != "fail" || got.err != nil {
 		t.Fatalf("got %+v", got)
 	}
+
 	own, err := os.ReadFile("/proc/self/status")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ignored := regexp.MustCompile(`SigIgn:\s*\w+`).FindString(string(own))
 	if said := got.tests[0].output(); !strings.Contains(said, ignored+" y -test.v=test2json") {
 		t.Errorf("got %q, want %q", said, ignored)

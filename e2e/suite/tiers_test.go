@@ -33,6 +33,7 @@ func TestTiers(t *testing.T) {
 			t.Errorf("the scenarios of .ci/run take %s, and may take %s: move some to the extended tier", main+presubmit, scenarioBudget)
 		}
 	})
+
 	// A renamed test would otherwise leave the presubmit tier unnoticed, and an empty part could never pass.
 	t.Run("parts have their tests", func(t *testing.T) {
 		for _, p := range packages {
@@ -46,6 +47,7 @@ func TestTiers(t *testing.T) {
 			}
 		}
 	})
+
 	t.Run("privileged tests are in presubmit", func(t *testing.T) {
 		for _, path := range []string{"internal/network/firewall", "internal/transfer/mover", "tunnel/device"} {
 			if !slices.ContainsFunc(plan(packages, tierPresubmit, false), func(p testPackage) bool { return p.path == path }) {

@@ -31,6 +31,7 @@ const (
 func (f *fixture) diagnostics() string {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	var b strings.Builder
 	mentions := []string{f.namespace, `"error"`, "ERROR", "panic"}
 	if list, err := f.Migrations(f.namespace).List(ctx, metav1.ListOptions{}); section(&b, "Migrations", err) {
@@ -39,6 +40,7 @@ func (f *fixture) diagnostics() string {
 			writeYAML(&b, m)
 		}
 	}
+
 	if transfers, err := f.TransfersOf(ctx, f.namespace); section(&b, "VolumeTransfers", err) {
 		for _, t := range transfers {
 			t.ManagedFields = nil
@@ -46,6 +48,7 @@ func (f *fixture) diagnostics() string {
 			writeYAML(&b, t)
 		}
 	}
+
 	for _, cluster := range []string{home, peer} {
 		if namespace := f.NamespaceIn(cluster, f.namespace); namespace != "" {
 			f.writeObjects(ctx, &b, cluster, namespace)
@@ -54,10 +57,12 @@ func (f *fixture) diagnostics() string {
 				writeLog(&b, cluster, log, maxPodLogLines, "")
 			}
 		}
+
 		for _, log := range f.Logs(cluster, lab.SpillwayNamespace) {
 			writeLog(&b, cluster, log, maxControllerLogLines, mentions...)
 		}
 	}
+
 	return b.String()
 }
 
@@ -89,21 +94,25 @@ func (f *fixture) writeObjects(ctx context.Context, w io.Writer, cluster, namesp
 			}
 		}
 	}
+
 	if list, err := core.PersistentVolumeClaims(namespace).List(ctx, all); section(w, cluster+": PVCs", err) {
 		for _, c := range list.Items {
 			fmt.Fprintf(w, "%s %s %s, volume %q, deleted %v, %v %v\n", c.Name, c.UID, c.Status.Phase, c.Spec.VolumeName,
 				c.DeletionTimestamp, c.Labels, c.Annotations)
 		}
 	}
+
 	if list, err := core.PersistentVolumes().List(ctx, all); section(w, cluster+": PersistentVolumes", err) {
 		for _, v := range f.VolumesOf(cluster, f.namespace, list.Items) {
 			v.ManagedFields = nil
 			writeYAML(w, v)
 		}
 	}
+
 	if disks, err := f.Disks(cluster, f.namespace); section(w, cluster+": disks", err) {
 		fmt.Fprintln(w, disks)
 	}
+
 	if list, err := f.Kube(cluster).StorageV1().VolumeAttachments().List(ctx, all); section(w, cluster+": all VolumeAttachments", err) {
 		for _, a := range list.Items {
 			fmt.Fprintf(w, "%s on %s, deleted %v, %+v\n", *a.Spec.Source.PersistentVolumeName,
@@ -118,6 +127,7 @@ func (f *fixture) writeEvents(ctx context.Context, w io.Writer, cluster, namespa
 	if !section(w, cluster+": Events", err) {
 		return
 	}
+
 	transfers, _ := f.TransfersOf(ctx, f.namespace) // diagnostics has reported an error
 	var lines []string
 	for _, e := range list.Items {
@@ -125,13 +135,16 @@ func (f *fixture) writeEvents(ctx context.Context, w io.Writer, cluster, namespa
 		if e.Namespace != namespace && !isTransfer && !strings.Contains(e.Message, namespace) {
 			continue
 		}
+
 		at := e.LastTimestamp.Time
 		if at.IsZero() {
 			at = e.EventTime.Time
 		}
+
 		lines = append(lines, fmt.Sprintf("%s %s %s: %s: %s\n", at.UTC().Format(time.DateTime), e.InvolvedObject.Kind,
 			e.InvolvedObject.Name, e.Reason, e.Message))
 	}
+
 	slices.Sort(lines)
 	writeTail(w, lines, maxEvents)
 }

@@ -83,6 +83,7 @@ func TestRestartsDuringTheCopy(t *testing.T) {
 	spec := testbed.WriterSpec(f.namespace, testbed.PodName, 0)
 	spec.TerminationGracePeriodSeconds = new(int64(900))
 	f.create(testbed.StatefulSet("db", spec, lab.ClassDisk, "64Mi"))
+
 	w := f.newWriter("db-0")
 	f.expectServing(home, w)
 	f.migrateUntilStop(statefulSet, peer)
@@ -99,6 +100,7 @@ func TestRestartsDuringTheCopy(t *testing.T) {
 				f.check(err)
 			}
 		}
+
 		f.eventually("the pod is replaced", func(context.Context) error {
 			if next, err := f.ReadyPod(home, f.namespace, w.name); err != nil || next.UID == pod.UID {
 				return errors.Join(errors.New("not yet"), err)
@@ -106,6 +108,7 @@ func TestRestartsDuringTheCopy(t *testing.T) {
 			return nil
 		})
 	}
+
 	f.allowStop()
 	f.awaitEnd(v1alpha1.MigrationCompleted)
 	f.finishRun(w, peer)
@@ -118,6 +121,7 @@ func TestChangedFiles(t *testing.T) {
 	w, pod := f.startDefaultWriter()
 	const cold = 16 * mebibyte
 	f.addFile(w, pod, "cold", cold)
+
 	finishOnceSettled := func(phase v1alpha1.MigrationPhase) {
 		f.awaitTransfer("skips the cold file", func(t v1alpha1.VolumeTransfer) bool {
 			return t.Status.Phase == v1alpha1.TransferCopying && t.Status.Progress != nil && t.Status.Progress.SkippedBytes >= cold
@@ -125,6 +129,7 @@ func TestChangedFiles(t *testing.T) {
 		f.allowStop()
 		f.awaitEnd(phase)
 	}
+
 	f.migrateUntilStop(statefulSet, peer, "--final-copy", "changed")
 	finishOnceSettled(v1alpha1.MigrationCompleted)
 	f.expectServing(peer, w)
@@ -132,6 +137,7 @@ func TestChangedFiles(t *testing.T) {
 	finishOnceSettled(v1alpha1.MigrationRolledBack)
 	f.expectServing(home, w)
 	f.release()
+
 	for _, transfer := range f.transfers() {
 		if transfer.Status.Audit != v1alpha1.AuditPassed {
 			t.Errorf("the audit of %s is %q", transfer.Name, transfer.Status.Audit)

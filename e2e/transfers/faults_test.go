@@ -49,6 +49,7 @@ func TestFaults_SilentSource(t *testing.T) {
 func killControllerAfterEviction(t *testing.T) {
 	f := newFixture(t, nil)
 	spec := f.writerSpec(testbed.PodName)
+
 	// The successor can run only beside the sender, which keeps the disk attached.
 	spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
 		PreferredDuringSchedulingIgnoredDuringExecution: []corev1.PreferredSchedulingTerm{{
@@ -57,6 +58,7 @@ func killControllerAfterEviction(t *testing.T) {
 			}}},
 		}},
 	}}
+
 	f.create(testbed.StatefulSet("db", spec, lab.ClassDisk, "64Mi"))
 	w := f.newWriter("db-0")
 	evicted := f.expectServing(home, w)
@@ -66,6 +68,7 @@ func killControllerAfterEviction(t *testing.T) {
 			metav1.ListOptions{FieldSelector: "metadata.name=" + w.name, TimeoutSeconds: new(int64(timeout.Seconds()))})
 		f.check(err)
 		defer watch.Stop()
+
 		for event := range watch.ResultChan() {
 			if pod, ok := event.Object.(*corev1.Pod); ok && matches(pod) {
 				return
@@ -73,12 +76,14 @@ func killControllerAfterEviction(t *testing.T) {
 		}
 		t.Fatalf("%s: not within %s", description, timeout)
 	}
+
 	f.migrate(statefulSet, peer, "--no-wait")
 	awaitPod("the pod is evicted", func(p *corev1.Pod) bool { return p.DeletionTimestamp != nil })
 	restore := f.stopController(home)
 	awaitPod("the pod has stopped", func(p *corev1.Pod) bool {
 		return p.UID != evicted.UID || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed
 	})
+
 	_, err := f.Home.CoreV1().Pods(f.namespace).Patch(t.Context(), w.name, types.MergePatchType,
 		[]byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
 	f.check(err)
@@ -86,6 +91,7 @@ func killControllerAfterEviction(t *testing.T) {
 	if f.pvc(statefulPVC).Status.Phase == corev1.ClaimBound && f.transfers()[0].Status.Phase == v1alpha1.TransferStopping {
 		f.expectServing(home, w) // these records must arrive too
 	}
+
 	restore()
 	f.awaitEnd(v1alpha1.MigrationCompleted)
 	f.expectServing(peer, w)
@@ -103,10 +109,12 @@ func killInEveryPhase(t *testing.T, kill killFunc, inRelease bool) {
 	if err != nil {
 		seed = rand.Uint64()
 	}
+
 	t.Logf("%s=%d", seedEnv, seed)
 	parent := newFixture(t, nil)
 	w, pod := parent.startDefaultWriter()
 	parent.addFile(w, pod, "ballast", 16*mebibyte)
+
 	other := map[string]string{home: peer, peer: home}
 	at := home
 	for i, moment := range []struct {
@@ -121,16 +129,19 @@ func killInEveryPhase(t *testing.T, kill killFunc, inRelease bool) {
 		if moment.phase == v1alpha1.TransferReleasing && !inRelease {
 			continue
 		}
+
 		passed := t.Run(string(moment.phase), func(t *testing.T) {
 			f := &fixture{T: t, Testbed: parent.Testbed, namespace: parent.namespace}
 			name := fnv.New64()
 			name.Write([]byte(t.Name()))
 			random := rand.New(rand.NewPCG(seed, name.Sum64()))
+
 			from := []string{home, peer}[(seed+uint64(i))%2]
 			if at != from { // the previous run was rolled back, or filtered out
 				f.migrate(statefulSet, from)
 				f.finishRun(w, from)
 			}
+
 			t.Logf("from %s to %s", from, other[from])
 			awaitPhase := f.watchPhases()
 			f.migrate(statefulSet, other[from], "--bandwidth-limit", "4Mi", "--no-wait")
@@ -138,11 +149,13 @@ func killInEveryPhase(t *testing.T, kill killFunc, inRelease bool) {
 				f.awaitEnd(v1alpha1.MigrationCompleted)
 				f.control("release", "--no-wait")
 			}
+
 			awaitPhase(moment.phase)
 			<-time.After(time.Duration(random.Int64N(int64(moment.within))))
 			t.Logf("killing in the phase %s", f.transfers()[0].Status.Phase)
 			kill(f, random)
 			f.awaitHealthy()
+
 			at = from
 			if f.awaitEnd(v1alpha1.MigrationCompleted, v1alpha1.MigrationRolledBack).Phase == v1alpha1.MigrationCompleted {
 				at = other[from]
@@ -168,6 +181,7 @@ func (f *fixture) finishRun(w *writer, cluster string) {
 	} else {
 		f.expectOnlyVolumes(0, 1)
 	}
+
 	f.deleteMigration()
 	f.expectNoTransfers()
 	f.expectServing(cluster, w)
@@ -179,6 +193,7 @@ func (f *fixture) watchPhases() func(v1alpha1.TransferPhase) {
 	watch, err := f.Transfers.Watch(f.Context(), metav1.ListOptions{TimeoutSeconds: new(int64(migrationTimeout.Seconds()))})
 	f.check(err)
 	f.Cleanup(watch.Stop)
+
 	return func(phase v1alpha1.TransferPhase) {
 		f.Helper()
 		for event := range watch.ResultChan() {
@@ -216,6 +231,7 @@ func killMover(f *fixture, random *rand.Rand) {
 			f.Log("the mover had already ended")
 			return nil
 		}
+
 		return err
 	})
 }
@@ -237,14 +253,17 @@ func (f *fixture) stopController(cluster string) (restore func()) {
 	selector := metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"}
 	pods, err := kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, selector)
 	f.check(err)
+
 	for _, pod := range pods.Items {
 		f.check(f.Lab.RealNodes().KillContainer(ctx, &pod))
 	}
+
 	scale := func(replicas int) {
 		_, err := kube.AppsV1().Deployments(lab.SpillwayNamespace).Patch(ctx, controllerDeployment, types.MergePatchType,
 			fmt.Appendf(nil, `{"spec":{"replicas":%d}}`, replicas), metav1.PatchOptions{})
 		f.check(err)
 	}
+
 	restore = sync.OnceFunc(func() { scale(len(pods.Items)) })
 	f.Cleanup(func() {
 		restore()
@@ -265,11 +284,13 @@ func killNode(f *fixture, random *rand.Rand) {
 			node = pod.Spec.NodeName
 		}
 	}
+
 	f.Log("killing node", node)
 	restart := sync.OnceFunc(func() { f.check(f.Lab.RealNodes().Restart(context.Background(), node)) })
 	f.Cleanup(restart)
 	f.check(f.Lab.RealNodes().Kill(f.Context(), node))
 	f.outage(random, 3*time.Second)
+
 	restarted := time.Now()
 	restart()
 	f.eventually("the kubelet of "+node+" runs again", func(ctx context.Context) error {
@@ -291,6 +312,7 @@ func killTunnel(f *fixture, random *rand.Rand) {
 			f.Fatalf("nft: %v: %s", err, out)
 		}
 	}
+
 	plan := f.Lab.RealNodes().Plan().Clusters
 	nft(fmt.Sprintf(`add table inet cut
 add chain inet cut forward { type filter hook forward priority 0; }
@@ -313,6 +335,7 @@ func (f *fixture) awaitHealthy() {
 			if d.Status.ObservedGeneration < d.Generation || d.Status.ReadyReplicas != *d.Spec.Replicas {
 				return fmt.Errorf("%d controllers are Ready in %s", d.Status.ReadyReplicas, cluster)
 			}
+
 			nodes, err := f.Kube(cluster).CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 			if err != nil {
 				return err
@@ -321,6 +344,7 @@ func (f *fixture) awaitHealthy() {
 				return fmt.Errorf("node %s is not Ready", nodes.Items[i].Name)
 			}
 		}
+
 		return nil
 	})
 }

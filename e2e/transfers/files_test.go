@@ -59,9 +59,11 @@ func (f *fixture) expectFiles(pod testbed.Pod, steps ...func(dir string) error) 
 	const reference = "/tmp/reference"
 	dir := f.hostPath(pod, reference)
 	f.check(os.Mkdir(dir, 0o755))
+
 	for _, step := range steps {
 		f.check(step(dir))
 	}
+
 	out, err := f.Exec(f.Context(), pod, "rsync", "-naHAXci", "--delete", "--numeric-ids", "--modify-window=-1",
 		"--exclude=/lost+found", reference+"/", filesDir+"/")
 	if err != nil || out != "" {
@@ -130,6 +132,7 @@ func aclForUser(uid uint32) []byte {
 		other   = 0x20
 		noID    = 1<<32 - 1
 	)
+
 	value, _ := binary.Append(binary.LittleEndian.AppendUint32(nil, version), binary.LittleEndian, []struct {
 		Tag, Permissions uint16
 		ID               uint32

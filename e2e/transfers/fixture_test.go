@@ -262,6 +262,7 @@ func (f *fixture) awaitEnd(want ...v1alpha1.MigrationPhase) (status v1alpha1.Mig
 		if err != nil {
 			return err
 		}
+
 		status = m.Status
 		switch status.Phase {
 		case v1alpha1.MigrationCompleted, v1alpha1.MigrationRolledBack, v1alpha1.MigrationRefused:
@@ -269,6 +270,7 @@ func (f *fixture) awaitEnd(want ...v1alpha1.MigrationPhase) (status v1alpha1.Mig
 		}
 		return fmt.Errorf("it is %s: %s", status.Phase, status.Message)
 	})
+
 	if !slices.Contains(want, status.Phase) {
 		f.Fatalf("the Migration is %s, want %v: %s", status.Phase, want, status.Message)
 	}
@@ -357,9 +359,11 @@ func (f *fixture) expectServing(cluster string, w *writer) (pod testbed.Pod) {
 		}
 		return testbed.CheckAcknowledged(&w.ledger, cluster, since)
 	})
+
 	if err := w.ledger.Verify(func() ([]byte, error) { return f.ReadFile(pod, testbed.RecordsFile) }); err != nil {
 		f.Fatalf("DATA LOSS in %s: %v", w.name, err)
 	}
+
 	for path, want := range w.files {
 		if content, err := f.ReadFile(pod, path); err != nil || sha256.Sum256(content) != want {
 			f.Fatalf("DATA LOSS in %s: %s differs (%v)", w.name, path, err)

@@ -46,15 +46,18 @@ func (f *fixture) checkVolumes(ctx context.Context, cluster string, volumes, dis
 			errs = append(errs, fmt.Errorf("%s has the %s %v, want %d", cluster, what, names, want))
 		}
 	}
+
 	handles, err := f.Disks(cluster, f.namespace)
 	if err != nil {
 		return err
 	}
+
 	count("disks", disks, handles)
 	pvs, err := f.Kube(cluster).CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
+
 	var pvNames, pvcNames []string
 	for _, pv := range f.VolumesOf(cluster, f.namespace, pvs.Items) {
 		pvNames = append(pvNames, pv.Name)
@@ -62,12 +65,14 @@ func (f *fixture) checkVolumes(ctx context.Context, cluster string, volumes, dis
 			errs = append(errs, fmt.Errorf("PersistentVolume %s has the reclaim policy %s", pv.Name, policy))
 		}
 	}
+
 	count("PersistentVolumes", volumes, pvNames)
 	if namespace := f.NamespaceIn(cluster, f.namespace); namespace != "" {
 		pvcs, err := f.Kube(cluster).CoreV1().PersistentVolumeClaims(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
 		}
+
 		for _, pvc := range pvcs.Items {
 			pvcNames = append(pvcNames, pvc.Name)
 			if hold := pvc.Annotations[v1alpha1.AnnotationTransferHold]; hold != "" || pvc.Status.Phase != corev1.ClaimBound {
@@ -75,6 +80,7 @@ func (f *fixture) checkVolumes(ctx context.Context, cluster string, volumes, dis
 			}
 		}
 	}
+
 	count("PVCs", volumes, pvcNames)
 	return errors.Join(errs...)
 }
@@ -86,6 +92,7 @@ func (f *fixture) checkNoMoverObjects(ctx context.Context, cluster string) error
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	for _, resource := range []schema.GroupVersionResource{
 		{Version: "v1", Resource: "pods"}, {Version: "v1", Resource: "secrets"}, {Group: "batch", Version: "v1", Resource: "jobs"},
@@ -95,6 +102,7 @@ func (f *fixture) checkNoMoverObjects(ctx context.Context, cluster string) error
 		if err != nil {
 			return err
 		}
+
 		for _, o := range list.Items {
 			transfer := o.Labels[v1alpha1.LabelVolumeTransfer]
 			if (o.Namespace == f.NamespaceIn(cluster, f.namespace) && (transfer != "" || testbed.IsMoverName(o.Name))) ||
@@ -103,6 +111,7 @@ func (f *fixture) checkNoMoverObjects(ctx context.Context, cluster string) error
 			}
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -117,6 +126,7 @@ func (f *fixture) expectDeletionLeavesNothing() {
 	f.check(f.Home.CoreV1().Namespaces().Delete(f.Context(), f.namespace, metav1.DeleteOptions{}))
 	f.expectOnlyVolumes(0, 0)
 	f.expectNoTransfers()
+
 	f.eventually("the namespace is gone in both clusters", func(ctx context.Context) error {
 		for _, cluster := range []string{home, peer} {
 			name := f.NamespaceIn(cluster, f.namespace)

@@ -65,6 +65,7 @@ func (f *fixture) startDatabase() database {
 	server.Containers[0].ReadinessProbe = &corev1.Probe{PeriodSeconds: 2, TimeoutSeconds: 30, ProbeHandler: corev1.ProbeHandler{
 		Exec: &corev1.ExecAction{Command: []string{"psql", "host=127.0.0.1 user=postgres", "-c", "SELECT 1"}},
 	}}
+
 	client := asNonRoot(testbed.PodSpec(realnode.DatabaseImage, "sleep"))
 	client.Containers[0].VolumeMounts = nil
 	f.create(
@@ -73,6 +74,7 @@ func (f *fixture) startDatabase() database {
 			Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "db"}, Ports: []corev1.ServicePort{{Port: 5432}}}},
 		&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "client"}, Spec: client},
 	)
+
 	db := database{f, f.awaitPod(home, "client")}
 	db.query("SELECT 1")
 	_, err := f.Exec(f.Context(), db.client, "pgbench", "--initialize", "--quiet",

@@ -32,10 +32,12 @@ func TestRefused_TargetTooSmall(t *testing.T) {
 	w, pod := f.startWriter(lab.ClassShared, smallVolume)
 	f.addFile(w, pod, "large", tooMuchData)
 	f.expectRefusal(home, f.migrateArgs(statefulSet, peer))
+
 	message := f.awaitTransfer("is aborted", isAborted).Status.Message
 	if sizes := regexp.MustCompile(`\d+ bytes`).FindAllString(message, -1); len(sizes) < 2 {
 		t.Errorf("the message lacks the size of the data or that of the target: %s", message)
 	}
+
 	f.expectNeverStopped(w, pod)
 	f.expectOnlyVolumes(1, 0)
 }
@@ -49,6 +51,7 @@ func TestRefused_DiskFillsUp(t *testing.T) {
 	w, pod := f.startWriter(lab.ClassShared, smallVolume)
 	f.migrateUntilStop(statefulSet, peer)
 	f.addFile(w, pod, "large", tooMuchData)
+
 	// This fails if a round has already noticed.
 	_, _ = f.RunCLI(t.Context(), timeout, home, "migrate", "resume", migration, "-n", f.namespace, "--max-downtime", "5m", "--no-wait")
 	f.awaitEnd(v1alpha1.MigrationRolledBack)
@@ -85,6 +88,7 @@ func TestRefused_SharedPVC(t *testing.T) {
 			pvc := testbed.PVC("uploads", lab.ClassShared, smallVolume)
 			pvc.Spec.AccessModes[0] = mode
 			f.create(pvc, testbed.Deployment("web", testbed.WithPVC(f.writerSpec("web"), pvc.Name)))
+
 			w := f.newWriter("web")
 			pod := f.expectServing(home, w)
 			if mode == corev1.ReadWriteOnce {
@@ -93,6 +97,7 @@ func TestRefused_SharedPVC(t *testing.T) {
 				f.create(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "backup"}, Spec: spec})
 				f.awaitPod(home, "backup")
 			}
+
 			f.expectRefusal(home, f.migrateArgs("deployment/web", peer), pvc.Name)
 			f.expectNeverStopped(w, pod)
 			f.expectOnlyVolumes(1, 0)
@@ -135,17 +140,21 @@ func (f *fixture) storageInventory(ctx context.Context) (names []string, err err
 		if err := errors.Join(readErr, err); err != nil {
 			return nil, err
 		}
+
 		for _, disk := range disks {
 			names = append(names, cluster+"/disk/"+disk.Name())
 		}
+
 		for _, pv := range pvs.Items {
 			names = append(names, cluster+"/pv/"+pv.Name)
 		}
 	}
+
 	transfers, err := f.Transfers.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, err
 	}
+
 	for _, t := range transfers.Items {
 		names = append(names, "volumetransfer/"+t.Name)
 	}

@@ -35,10 +35,12 @@ func (f *fixture) restoreRecords() {
 		}
 		return err
 	})
+
 	f.check(errors.Join(migrations.Delete(ctx, m.Name, metav1.DeleteOptions{}), f.Transfers.Delete(ctx, t.Name, metav1.DeleteOptions{})))
 	if _, err := f.Transfers.Patch(ctx, t.Name, types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{}); !apierrors.IsNotFound(err) {
 		f.check(err)
 	}
+
 	t.ResourceVersion = ""
 	m.ResourceVersion = ""
 	t.Spec.PVCs[0].UID = "before-the-restore"

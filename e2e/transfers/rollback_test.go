@@ -45,6 +45,7 @@ func TestRollback_PodCannotStart(t *testing.T) {
 	w, _ := f.startDefaultWriter()
 	retained := f.disks(home)
 	f.migrate(statefulSet, peer, "--no-wait")
+
 	f.eventually("the pod is bound to the virtual node", func(ctx context.Context) error {
 		pod, err := f.Home.CoreV1().Pods(f.namespace).Get(ctx, w.name, metav1.GetOptions{})
 		if err == nil && (pod.Spec.NodeName != framework.VirtualNode || pod.Status.StartTime != nil) {
@@ -52,10 +53,12 @@ func TestRollback_PodCannotStart(t *testing.T) {
 		}
 		return err
 	})
+
 	f.control("rollback", "--max-downtime", "1us")
 	if unused := f.disks(peer); len(unused) != 1 {
 		t.Errorf("the peer has the disks %v, want the unused one until the release", unused)
 	}
+
 	f.finishRun(w, home)
 	f.expectDisks(home, retained)
 }
@@ -87,12 +90,14 @@ func TestRollback_PodNotReady(t *testing.T) {
 	f.release()
 	f.deleteMigration()
 	f.expectNoTransfers()
+
 	before := f.expectServing(peer, w)
 	_, err := f.Home.AppsV1().StatefulSets(f.namespace).Patch(t.Context(), "db", types.MergePatchType,
 		[]byte(`{"spec":{"template":{"spec":{"readinessGates":[{"conditionType":"example.com/never"}]}}}}`), metav1.PatchOptions{})
 	f.check(err)
 	f.check(f.Lab.Cluster(home).Apply(t.Context(), fmt.Appendf(nil, `{apiVersion: policy/v1, kind: PodDisruptionBudget,
   metadata: {name: db, namespace: %s}, spec: {maxUnavailable: 1, selector: {matchLabels: {app: db}}}}`, f.namespace)))
+
 	f.eventually("the pod is replaced, and status says that it is down", func(ctx context.Context) error {
 		out, _ := f.RunCLI(ctx, timeout, home, "status")
 		if pod, err := f.ReadyPod(peer, f.namespace, w.name); err != nil || pod.UID == before.UID || !strings.Contains(out, f.namespace+"/db-0") {
@@ -100,6 +105,7 @@ func TestRollback_PodNotReady(t *testing.T) {
 		}
 		return nil
 	})
+
 	f.migrate(statefulSet, home, "--max-downtime", "1us", "--no-wait")
 	f.awaitTransfer("completes", isCompleted)
 	f.expectServing(home, w)

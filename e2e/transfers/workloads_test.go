@@ -117,6 +117,7 @@ func (f *fixture) expectResize(name string, pod testbed.Pod) {
 	_, err := pvcs.Patch(f.Context(), name, types.MergePatchType, []byte(`{"spec":{"resources":{"requests":{"storage":"640Mi"}}}}`),
 		metav1.PatchOptions{})
 	f.check(err)
+
 	path := f.hostPath(pod, testbed.DataDir)
 	f.eventually("PVC "+name+" grows", func(ctx context.Context) error {
 		var stat syscall.Statfs_t
@@ -284,6 +285,7 @@ func TestLossyRollback(t *testing.T) {
 		if row.discards && !framework.IsLong() {
 			continue
 		}
+
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newFixture(t, nil)
@@ -294,6 +296,7 @@ func TestLossyRollback(t *testing.T) {
 			if row.discards {
 				w.stopLoad() // the record numbers will start again
 			}
+
 			f.control("rollback", row.flag)
 			if row.discards {
 				file, err := f.ReadFile(f.awaitPod(home, w.name), testbed.RecordsFile)
@@ -304,11 +307,13 @@ func TestLossyRollback(t *testing.T) {
 				w.ledger.Discard(peer)
 				f.startLoad(w)
 			}
+
 			f.expectServing(home, w)
 			f.expectDisks(home, retained)
 			if disks := f.disks(peer); len(disks) != 1 {
 				t.Errorf("before the release, the peer has the disks %v", disks)
 			}
+
 			f.release()
 			f.expectOnlyVolumes(1, 0)
 			f.expectDisks(home, retained)

@@ -83,6 +83,7 @@ func newFixture(t *testing.T) *fixture {
 	name := strings.ToLower(strings.NewReplacer("Test", "", "/", "-", "_", "-").Replace(t.Name()))
 	f := &fixture{T: t, ClusterPair: clusters.Get(t), namespace: name}
 	f.check(f.CreateNamespace(t.Context(), name))
+
 	var err error
 	f.remote, err = f.TenantNamespace(t.Context(), name)
 	f.check(err)
@@ -177,6 +178,7 @@ func (f *fixture) finish(name string) (report string) {
 		report = pod.Status.ContainerStatuses[0].State.Terminated.Message
 		return nil
 	})
+
 	f.check(f.pods.Delete(f.Context(), name, metav1.DeleteOptions{}))
 	return report
 }
@@ -213,6 +215,7 @@ func (f *fixture) awaitEvent(name, reason, text string) {
 		if err != nil {
 			return err
 		}
+
 		for _, e := range events.Items {
 			if strings.Contains(e.Message, text) {
 				return nil

@@ -92,6 +92,7 @@ func TestLostTwin(t *testing.T) {
 	f.write(peer, "data")
 	f.check(f.twins.Delete(t.Context(), "data", metav1.DeleteOptions{}))
 	f.awaitEvent("data", "VolumeLost", "is gone")
+
 	pod := f.startReader(anywhere, "data")
 	f.awaitEvent(pod, "VolumeLost", "persistentvolumeclaim data")
 	f.expectNoTwin(pod)
@@ -121,6 +122,7 @@ func TestOwnedByPod(t *testing.T) {
 			Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("64Mi")}},
 		}},
 	}}
+
 	owner := fmt.Sprintf("ownerReferences: [{apiVersion: v1, kind: Pod, name: driver, uid: %s, controller: true}]", f.createPod(driver).UID)
 	f.createPVC("driver-exec-1-pvc-0", owner, spillwayClass)
 	f.write(peer, "driver-exec-1-pvc-0")
@@ -171,6 +173,7 @@ func TestResize(t *testing.T) {
 			f.write(where, "data")
 			f.awaitDetached("data")
 			f.patchPVC("data", expandPatch)
+
 			awaitStatus := func(capacity string, pending bool) {
 				framework.Eventually(t, timeout, "the PVC has "+capacity, func(ctx context.Context) error {
 					pvc, err := f.pvcs.Get(ctx, "data", metav1.GetOptions{})
@@ -180,6 +183,7 @@ func TestResize(t *testing.T) {
 					return err
 				})
 			}
+
 			awaitStatus("64Mi", true)
 			f.read(anywhere, "data")
 			awaitStatus("128Mi", false)
@@ -205,11 +209,13 @@ func (f *fixture) awaitDetached(pvc string) {
 		kube = f.Provider
 		volume = twin.Spec.VolumeName
 	}
+
 	framework.Eventually(f, timeout, "volume "+volume+" is detached", func(ctx context.Context) error {
 		attachments, err := kube.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
 		}
+
 		for _, a := range attachments.Items {
 			if name := a.Spec.Source.PersistentVolumeName; name != nil && *name == volume {
 				return fmt.Errorf("it is attached to %s", a.Spec.NodeName)

@@ -113,6 +113,7 @@ func New(cfg Config) (*Agent, error) {
 		Sysctls: cfg.Sysctls, Changed: a.Wake}); err != nil {
 		return nil, err
 	}
+
 	a.prober = probe.New(probe.Options{Log: cfg.Log.Named("probe"), Changed: func(probe.Key) { a.Wake() }})
 	a.podProber = probe.NewPodProber(a.Wake)
 	a.chooser = endpoint.New(endpoint.Options{Log: cfg.Log.Named("endpoint"), Port: cfg.Port, Proxy: cfg.Proxy, Changed: a.endpointChanged})
@@ -141,6 +142,7 @@ func (a *Agent) Wake() { loop.Trigger(a.wake) }
 func (a *Agent) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	var wg sync.WaitGroup
 	run := func(name string, f func(context.Context) error) {
 		wg.Go(func() {
@@ -149,6 +151,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			}
 		})
 	}
+
 	run("view", func(ctx context.Context) error {
 		a.view.Run(ctx)
 		return nil
@@ -183,6 +186,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		return nil
 	})
 	run("http", a.serve)
+
 	start := a.dns.start
 	run("dns", func(ctx context.Context) error {
 		a.runDNS(ctx, start)
@@ -192,6 +196,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.cancelPool != nil {
 		a.cancelPool()
 	}
+
 	a.relays.close()
 	wg.Wait()
 	if err := context.Cause(ctx); !errors.Is(err, context.Canceled) {
@@ -208,6 +213,7 @@ func (a *Agent) runWithRetry(ctx context.Context, component string, f func(conte
 		if ctx.Err() != nil {
 			return
 		}
+
 		a.setProblem(component, err)
 		select {
 		case <-ctx.Done():
@@ -229,8 +235,10 @@ const (
 func (a *Agent) reconcileLoop(ctx context.Context) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
+
 	timer := time.NewTimer(debounceDelay)
 	defer timer.Stop()
+
 	a.lastReconcile.Store(time.Now().UnixNano())
 	for {
 		select {
@@ -250,6 +258,7 @@ func (a *Agent) reconcileLoop(ctx context.Context) {
 			case <-timer.C:
 			}
 		}
+
 		a.reconcile(ctx)
 		a.lastReconcile.Store(time.Now().UnixNano())
 	}
@@ -319,6 +328,7 @@ func (a *Agent) currentSnapshot() (view.Snapshot, bool) {
 	if !a.stale.Swap(false) && a.saved.Nodes != nil {
 		return a.saved, true
 	}
+
 	s, ok := a.view.Snapshot()
 	if ok {
 		s = withPreviousKeys(s, a.previousSnapshot(), a.cfg.Node)
@@ -329,6 +339,7 @@ func (a *Agent) currentSnapshot() (view.Snapshot, bool) {
 		a.setOffline(false)
 		return s, true
 	}
+
 	a.stale.Store(true) // not synced yet, so the next reconcile must try again
 	if a.saved.Nodes == nil {
 		s, ok, err := loadState(a.cfg.StateFile)
@@ -340,6 +351,7 @@ func (a *Agent) currentSnapshot() (view.Snapshot, bool) {
 		a.saved = s
 		a.setOffline(true)
 	}
+
 	return a.saved, true
 }
 
@@ -368,6 +380,7 @@ func (a *Agent) localState(s view.Snapshot) localState {
 		},
 		mtu: a.peerMTU, dnsAddrs: a.cfg.dnsListenAddrs(s),
 	}
+
 	if a.pool != nil {
 		for k, h := range a.pool.Holders() {
 			if k < len(local.holders) {

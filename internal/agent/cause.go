@@ -29,5 +29,6 @@ func causeOf(r report.Node) report.Cause {
 			return known.cause
 		}
 	}
+
 	return ""
 }

@@ -71,10 +71,12 @@ func (f *dnsForwarder) sync(s view.Snapshot, now time.Time) error {
 	if len(addrs) == 0 {
 		return nil
 	}
+
 	table, tenants := dnsTable(s, f.cfg.DNS.Upstream)
 	if len(table.Upstream) == 0 { // not read yet; keep using the previous upstream
 		table.Upstream = f.last.Upstream
 	}
+
 	f.setTable(table, tenants, addrs)
 	switch {
 	case len(table.Upstream) > 0:
@@ -84,6 +86,7 @@ func (f *dnsForwarder) sync(s view.Snapshot, now time.Time) error {
 	case now.Sub(f.upstreamMissingSince) > upstreamGracePeriod && hasTenants(s):
 		return errNoUpstream
 	}
+
 	return nil
 }
 
@@ -93,6 +96,7 @@ func (f *dnsForwarder) setTable(table names.Table, tenants []tenantNames, addrs 
 		reflect.DeepEqual(f.last.Peers, table.Peers) {
 		return
 	}
+
 	f.last = table
 	f.tenants = tenants
 	f.server.Set(table)
@@ -148,6 +152,7 @@ func dnsTable(s view.Snapshot, upstream []netip.AddrPort) (names.Table, []tenant
 	if len(upstream) == 0 {
 		t.Upstream = s.DNS
 	}
+
 	tenants := []tenantNames{}
 	for _, p := range s.Peers {
 		if len(p.Zones) > 0 {
@@ -157,21 +162,26 @@ func dnsTable(s view.Snapshot, upstream []netip.AddrPort) (names.Table, []tenant
 			}
 			t.Peers = append(t.Peers, zones)
 		}
+
 		if !p.Shares {
 			continue
 		}
+
 		tenants = append(tenants, tenantNames{p.Namespaces, p.Twins, p.Services, p.TenantZones, p.OpenTwins, p.TenantDNS})
 		known := names.Of(p.Namespaces)
 		for _, s := range p.Services {
 			known.Address(s.Home, s.Here)
 		}
+
 		for _, a := range p.Twins {
 			t.Askers[a] = known
 		}
+
 		withZones := known.WithZones(p.TenantZones, netip.AddrPortFrom(p.TenantDNS, names.Port))
 		for _, a := range p.OpenTwins {
 			t.Askers[a] = withZones
 		}
 	}
+
 	return t, tenants
 }

@@ -46,11 +46,13 @@ func TestDNSTable(t *testing.T) {
 	if len(tenants) != 2 || !slices.Equal(table.Upstream, providerSnapshot().DNS) || !slices.Equal(table.Pods, providerSnapshot().Pods) {
 		t.Errorf("table %+v of %d tenants", table, len(tenants))
 	}
+
 	east := table.Askers[netip.MustParseAddr("10.1.1.5")]
 	far := table.Askers[netip.MustParseAddr("10.1.1.6")]
 	if len(table.Askers) != 2 || east == nil || far == nil || east == far {
 		t.Errorf("clients %v", table.Askers)
 	}
+
 	override := []netip.AddrPort{netip.MustParseAddrPort("192.0.2.53:5353")}
 	flat := providerSnapshot()
 	flat.Pods = nil
@@ -67,6 +69,7 @@ func TestDNSListenAddrs(t *testing.T) {
 	borrowing.Peers = borrowing.Peers[2:]
 	exchanging := borrowing
 	exchanging.Peers = []view.Peer{{Name: "west", Exchanges: true}}
+
 	for name, row := range map[string]struct {
 		s    view.Snapshot
 		off  bool
@@ -100,10 +103,12 @@ func TestDNSForwarder_StartsOnce(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	set(view.Snapshot{})
 	if len(start) != 0 {
 		t.Error("the forwarder started although the cluster has no tenants")
 	}
+
 	set(providerSnapshot())
 	set(providerSnapshot())
 	later := providerSnapshot()
@@ -120,6 +125,7 @@ func TestDNSForwarder_ReportsMissingUpstream(t *testing.T) {
 	noUpstream := providerSnapshot()
 	start := time.Unix(1000, 0)
 	noUpstream.DNS = nil
+
 	for _, row := range []struct {
 		s     view.Snapshot
 		after time.Duration

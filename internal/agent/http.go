@@ -31,10 +31,12 @@ func (a *Agent) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	listener := a.listen(ctx)
 	if listener == nil {
 		return nil
 	}
+
 	return httpserver.Run(ctx, listener, httpserver.Config{Handler: a.handler(), Limits: httpserver.SmallLimits(),
 		TLS: cert, AllowPlainHTTP: true, Log: a.cfg.Log.Named("http")})
 }
@@ -50,6 +52,7 @@ func (a *Agent) handler() http.Handler {
 		r.ForwardDrops = a.engine.ForwardDrops()
 		_ = json.NewEncoder(w).Encode(r) // the client disconnected
 	})))
+
 	mux.Handle("GET /healthz", health.Check(a.checkLiveness))
 	mux.Handle("GET /readyz", health.Check(a.checkReadiness))
 	return mux
@@ -62,15 +65,18 @@ func (a *Agent) listen(ctx context.Context) net.Listener {
 	if a.cfg.Address.IsValid() {
 		host = a.cfg.Address.String()
 	}
+
 	address := net.JoinHostPort(host, strconv.Itoa(int(a.cfg.HTTPPort)))
 	retry := time.NewTicker(time.Second)
 	defer retry.Stop()
+
 	for {
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 		if err == nil {
 			a.setProblem("reports", nil)
 			return listener
 		}
+
 		a.setProblem("reports", fmt.Errorf("serve reports on %s: %w (another agent on this node? choose another --http-port)", address, err))
 		select {
 		case <-ctx.Done():
@@ -87,11 +93,13 @@ func (a *Agent) Report() report.Node {
 	holders := slices.Clone(a.holders)
 	offline := a.offline
 	pool := a.pool
+
 	var problems []string
 	for part, err := range a.problems {
 		problems = append(problems, part+": "+err.Error())
 	}
 	a.mu.Unlock()
+
 	slices.Sort(problems)
 	local := localState{self: a.cfg.Node, holders: holders}
 	r := report.Node{
@@ -100,18 +108,22 @@ func (a *Agent) Report() report.Node {
 	}
 	r.Kernel = r.Tunnel.Kernel
 	r.Cause = causeOf(r)
+
 	for _, n := range s.Nodes {
 		r.Gateway = r.Gateway || (n.Name == a.cfg.Node && n.Gateway)
 	}
+
 	if pool != nil {
 		for _, m := range pool.Members() {
 			r.Members = append(r.Members, m.Name)
 		}
 	}
+
 	counts := a.traffic()
 	for _, p := range heldPaths(s, local) {
 		r.Paths = append(r.Paths, a.pathReport(p, counts))
 	}
+
 	for _, t := range probeTargets(s, local, func(probe.Key) int { return 0 }) {
 		if state, ok := a.prober.State(t.Key); ok && t.Slot < 0 {
 			r.Samples = append(r.Samples, probeReport(t.Key, t.Remote, state))
@@ -136,6 +148,7 @@ func (a *Agent) pathReport(p path, counts map[probe.Key]traffic) report.Path {
 	if !t.handshake.IsZero() {
 		r.HandshakeUnix = t.handshake.Unix()
 	}
+
 	return r
 }
 
@@ -150,6 +163,7 @@ func probeReport(key probe.Key, remote netip.Addr, s probe.State) report.Path {
 	if !s.Since.IsZero() {
 		r.SinceUnix = s.Since.Unix()
 	}
+
 	return r
 }
 

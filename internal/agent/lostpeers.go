@@ -39,6 +39,7 @@ func (l *lostPeers) update(s view.Snapshot, now time.Time) {
 		if l.since[p.Name].IsZero() {
 			l.since[p.Name] = now
 		}
+
 		if n := l.flushes[p.Name]; n < len(flushDelays()) && now.Sub(l.since[p.Name]) >= flushDelays()[n] {
 			l.flushes[p.Name]++
 			for _, r := range p.Remote {
@@ -46,9 +47,11 @@ func (l *lostPeers) update(s view.Snapshot, now time.Time) {
 			}
 		}
 	}
+
 	if due == nil {
 		return
 	}
+
 	select {
 	case l.queue <- due:
 	default: // a flush is already queued, and another is due soon

@@ -20,6 +20,7 @@ func TestLostPeers(t *testing.T) {
 			{Name: "old", Lost: lost},
 		}}
 	}
+
 	l := newLostPeers()
 	start := time.Now()
 	countFlushes := func(s view.Snapshot, from, to time.Duration) int {
@@ -35,14 +36,17 @@ func TestLostPeers(t *testing.T) {
 			default:
 			}
 		}
+
 		return n
 	}
+
 	if n := countFlushes(peers(false), 0, time.Second); n != 0 {
 		t.Errorf("%d flushes while no peer was lost", n)
 	}
 	if n := countFlushes(peers(true), time.Second, time.Minute); n != 3 {
 		t.Errorf("%d flushes for one loss, want 3", n)
 	}
+
 	countFlushes(peers(false), time.Minute, 2*time.Minute)
 	if n := countFlushes(peers(true), 2*time.Minute, 3*time.Minute); n != 3 {
 		t.Errorf("%d flushes for the next loss, want 3", n)

@@ -73,18 +73,22 @@ func (a *Agent) collectMetrics(s *metrics.Sink) {
 	s.Set(repairs, float64(r.Tunnel.Repairs))
 	s.Set(lastReconcileTime, float64(max(r.Tunnel.LastRoundUnix, 0)))
 	s.Set(lastReconcileDuration, float64(r.Tunnel.TookMicros)/1e6)
+
 	d := a.dns.server.Stats()
 	s.Set(dnsOutcomes, float64(d.Renamed), "renamed")
 	s.Set(dnsOutcomes, float64(d.Failed), "failed")
 	s.Set(dnsOutcomes, float64(d.Refused), "refused")
 	s.Set(dnsQueries, float64(d.Asked))
+
 	for _, p := range r.Paths {
 		collectPathMetrics(s, p)
 	}
+
 	for _, p := range r.Samples {
 		s.Set(sampleUp, metrics.FromBool(p.Up), p.Peer)
 		s.Set(sampleRTT, float64(p.RTTMicros)/1e6, p.Peer)
 	}
+
 	for _, c := range r.Tunnel.Refused {
 		s.Set(refused, float64(c.Packets), c.Peer, c.Reason)
 	}

@@ -19,12 +19,14 @@ const nodeLeaseInterval = 10 * time.Second
 func (a *Agent) renewNodeLeases(ctx context.Context) {
 	ticker := time.NewTicker(nodeLeaseInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
+
 		var errs []error
 		for peer := range a.reachablePeers() {
 			ctx, cancel := context.WithTimeout(ctx, nodeLeaseInterval/2)
@@ -41,6 +43,7 @@ func (a *Agent) reachablePeers() map[string]bool {
 	s := a.snapshot
 	local := localState{self: a.cfg.Node, holders: a.holders}
 	a.mu.Unlock()
+
 	peers := map[string]bool{}
 	for _, p := range heldPaths(s, local) {
 		if state, _ := a.prober.State(probe.Key{Peer: p.peer.Name, Slot: p.slot}); state.Up {

@@ -25,6 +25,7 @@ func (a *Agent) ensurePool(ctx context.Context, s view.Snapshot) {
 	eligible := eligibleGateways(s, a.cfg.Node)
 	isGateway := slices.Contains(eligible, a.cfg.Node)
 	a.setProblem("gateway keys", a.checkKeys(s))
+
 	// Restart the pool if it failed or its settings changed. After a reboot, the node's address may differ from the one
 	// in the state file, or the port may briefly be in use.
 	sameConfig := a.pool != nil && bytes.Equal(a.poolKey, s.Gossip) && a.poolGateway == isGateway && a.poolAddr == self
@@ -39,6 +40,7 @@ func (a *Agent) ensurePool(ctx context.Context, s view.Snapshot) {
 	if upToDate {
 		a.setProblem("membership", nil)
 	}
+
 	if a.pool != nil {
 		a.pool.SetCluster(eligible, nodeAddrs(s, self), s.Slots)
 	}
@@ -73,15 +75,18 @@ func (a *Agent) startPool(ctx context.Context, s view.Snapshot, self netip.Addr,
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	a.poolFailed.Store(false)
+
 	wg.Go(func() {
 		if err := pool.Run(ctx); err != nil && ctx.Err() == nil {
 			a.setProblem("membership", err)
 			a.poolFailed.Store(true)
 		}
 	})
+
 	a.mu.Lock()
 	a.pool = pool
 	a.mu.Unlock()
+
 	a.poolKey = s.Gossip
 	a.poolGateway = isGateway
 	a.poolAddr = self
@@ -108,6 +113,7 @@ func (a *Agent) observeLeases(ctx context.Context, slots int) {
 	a.mu.Lock()
 	pool := a.pool
 	a.mu.Unlock()
+
 	for slot := range slots {
 		ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 		node, epoch, err := a.view.Holder(ctx, slot)

@@ -20,6 +20,7 @@ func TestEnsurePool_Retries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	a := &Agent{cfg: Config{Node: "one", GossipPort: uint16(listener.Addr().(*net.TCPAddr).Port), Log: zap.NewNop()},
 		wake: make(chan struct{}, 1), problems: map[string]error{}}
 	s := view.Snapshot{
@@ -27,6 +28,7 @@ func TestEnsurePool_Retries(t *testing.T) {
 		Nodes: []view.Node{{Name: "one", Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}},
 	}
 	defer a.shutDownPool()
+
 	waitForFailed := func(message string, want bool) {
 		t.Helper()
 		for deadline := time.After(30 * time.Second); a.poolFailed.Load() != want; {
@@ -37,11 +39,13 @@ func TestEnsurePool_Retries(t *testing.T) {
 			}
 		}
 	}
+
 	a.ensurePool(t.Context(), s)
 	waitForFailed("the pool did not fail on a port that is in use", true)
 	if err := listener.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	a.ensurePool(t.Context(), s)
 	a.ensurePool(t.Context(), s)
 	if a.poolFailed.Load() || len(a.problems) > 0 {

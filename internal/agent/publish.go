@@ -67,20 +67,24 @@ func (p *publisher) publish(ctx context.Context) bool {
 			delete(p.published, key) // another gateway publishes this path now
 		}
 	}
+
 	var due []probe.Key
 	for key, path := range current {
 		if p.isDue(key, path, time.Now()) {
 			due = append(due, key)
 		}
 	}
+
 	var mu sync.Mutex
 	failed := 0
 	var group errgroup.Group
 	group.SetLimit(8)
+
 	for _, key := range due {
 		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 			defer cancel()
+
 			if err := p.agent.view.Publish(ctx, key.Peer, current[key]); err != nil {
 				p.agent.cfg.Log.Debug("cannot publish path", zap.String("peer", key.Peer), zap.Error(err))
 				mu.Lock()
@@ -88,12 +92,15 @@ func (p *publisher) publish(ctx context.Context) bool {
 				failed++
 				return nil // run schedules a retry
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			p.published[key] = publishedPath{current[key], time.Now()}
 			return nil
 		})
 	}
+
 	_ = group.Wait() // no error is returned above
 	return failed == 0
 }
@@ -117,6 +124,7 @@ func (a *Agent) pathStatuses() map[probe.Key]view.Path {
 	s := a.snapshot
 	local := localState{self: a.cfg.Node, holders: a.holders}
 	a.mu.Unlock()
+
 	counts := a.traffic()
 	for _, p := range heldPaths(s, local) {
 		key := probe.Key{Peer: p.peer.Name, Slot: p.slot}
@@ -124,16 +132,19 @@ func (a *Agent) pathStatuses() map[probe.Key]view.Path {
 		if !ok || state.Undecided {
 			continue // no probe result yet; the previous holder's status stays until there is one
 		}
+
 		unreachablePods, undecided := a.podProber.Unreached(p.peer.Name)
 		if state.Up && undecided {
 			continue // wait for the first results of the pod probes
 		}
+
 		var unreached []string
 		for _, pod := range unreachablePods {
 			if state.Up {
 				unreached = append(unreached, pod.String())
 			}
 		}
+
 		inUse := a.chooser.InUse(endpoint.Key(key), counts[key].endpoint)
 		out[key] = view.Path{
 			Slot: p.slot, Node: a.cfg.Node, Up: state.Up, Reason: downReason(state), Transport: inUse.Transport, Endpoint: inUse.Name,
@@ -142,6 +153,7 @@ func (a *Agent) pathStatuses() map[probe.Key]view.Path {
 			Unreached: unreached,
 		}
 	}
+
 	return out
 }
 

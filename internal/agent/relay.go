@@ -36,13 +36,16 @@ func (r *relays) sync(ctx context.Context, slots []int) error {
 			delete(r.running, slot)
 		}
 	}
+
 	for _, slot := range slots {
 		if r.running[slot] == nil {
 			r.start(ctx, slot)
 		}
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	var errs []error
 	for _, err := range r.failed {
 		errs = append(errs, err)
@@ -57,6 +60,7 @@ func (r *relays) start(ctx context.Context, slot int) {
 		Target: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port),
 		Log:    r.log,
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -66,6 +70,7 @@ func (r *relays) start(ctx context.Context, slot int) {
 			r.failed[slot] = fmt.Errorf("serve TLS relay on port %d: %w", port, err)
 		}
 	})
+
 	r.running[slot] = func() {
 		cancel()
 		wg.Wait()

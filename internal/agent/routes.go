@@ -39,12 +39,14 @@ func (a *Agent) PublishRoutes(ctx context.Context) {
 	var publishedAt time.Time
 	timer := time.NewTimer(routeRetryInterval)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		}
+
 		a.updateExcludedCIDRs()
 		delay := routeRetryInterval
 		if cidrs, ok := a.readExternalRoutes(); ok {
@@ -90,6 +92,7 @@ func externalRoutes(routes []netip.Prefix, nodes []view.Node, pods []netip.Prefi
 	)
 	internal := slices.Clone(pods)
 	out := []netip.Prefix(nil)
+
 	for _, n := range nodes {
 		internal = append(internal, n.PodCIDRs...)
 		for _, a := range n.Addrs {
@@ -100,6 +103,7 @@ func externalRoutes(routes []netip.Prefix, nodes []view.Node, pods []netip.Prefi
 			internal = append(internal, address.Widen(netip.PrefixFrom(a, a.BitLen()), bits))
 		}
 	}
+
 	internal = address.Merge(internal)
 	for _, r := range routes {
 		within := func(o netip.Prefix) bool { return o.Bits() <= r.Bits() && o.Contains(r.Addr()) }

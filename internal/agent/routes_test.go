@@ -22,6 +22,7 @@ func TestExternalRoutes(t *testing.T) {
 		{Name: "b", Addrs: []netip.Addr{netip.MustParseAddr("192.168.1.11"), netip.MustParseAddr("fd00:a::11")},
 			PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}},
 	}
+
 	for name, row := range map[string]struct{ routes, want string }{
 		"no routes":                       {"", ""},
 		"internal routes":                 {"192.168.1.0/24 192.168.1.11/32 10.244.1.0/24 10.244.0.7/32 fd00:a::/64 127.0.0.0/8 169.254.0.0/16 fe80::/64", ""},

@@ -33,6 +33,7 @@ type session struct {
 func (s *session) step(now time.Time, selected endpoint.Selection, state probe.State, initiator bool) (since time.Time, reset bool) {
 	previous := s.selected
 	s.selected = selected
+
 	// Only the initiator of the probes retries, because two sides would keep destroying each other's sessions.
 	if state.Up || state.Undecided || !initiator {
 		s.firstReset = time.Time{}
@@ -40,6 +41,7 @@ func (s *session) step(now time.Time, selected endpoint.Selection, state probe.S
 		// After a reset this side sends over UDP at once, and packets in the relay do not make WireGuard roam back to it.
 		return now, previous.Transport == endpoint.TLS && selected.Transport == endpoint.UDP
 	}
+
 	backoff := min(max(s.lastReset.Sub(s.firstReset)-resetBackoffDelay, 0)/2, maxResetBackoff)
 	// WireGuard sends no handshake when its endpoint changes. The engine does for a peer's first endpoint.
 	moved := previous.Addr.IsValid() && selected.Addr != previous.Addr
@@ -49,6 +51,7 @@ func (s *session) step(now time.Time, selected endpoint.Selection, state probe.S
 	if s.firstReset.IsZero() {
 		s.firstReset = now
 	}
+
 	s.lastReset = now
 	return now.Add(-minSessionAge - backoff), true
 }
@@ -62,6 +65,7 @@ func (a *Agent) syncSessions(localPaths []path) {
 			a.chooser.Postpone(endpoint.Key(key))
 			continue
 		}
+
 		state, ok := a.prober.State(key)
 		if !ok {
 			continue
@@ -69,6 +73,7 @@ func (a *Agent) syncSessions(localPaths []path) {
 		if !state.Undecided {
 			a.chooser.Report(endpoint.Key(key), state.Up)
 		}
+
 		s := a.sessions[key]
 		if since, reset := s.step(time.Now(), p.selected, state, isInitiator(a.snapshot.ClusterID, p.peer, p.slot)); reset {
 			a.engine.Renew(key.Peer, key.Slot, since)

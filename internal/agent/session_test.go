@@ -46,6 +46,7 @@ func TestSession_Resets(t *testing.T) {
 					got = append(got, fmt.Sprint(second))
 				}
 			}
+
 			if got := strings.Join(got, " "); got != row.want {
 				t.Errorf("resets at %q, want %q", got, row.want)
 			}
@@ -130,6 +131,7 @@ func (g *simGateway) receive(p packet) {
 	case p.id != g.peer.current:
 		return
 	}
+
 	g.peer.endpoint = p.from
 	switch p.kind {
 	case response:
@@ -148,12 +150,14 @@ func (g *simGateway) tick(n int) {
 	if changed {
 		g.peer.endpoint = selected.Addr
 	}
+
 	if changed || n%20 == 0 {
 		if since, reset := g.session.step(time.Now(), selected, probe.State{}, g.initiator); reset && !g.peer.lastHandshake.After(since) {
 			g.peer = simPeer{endpoint: g.peer.endpoint}
 			g.send(keepalive)
 		}
 	}
+
 	if n%5 == 0 && g.initiator {
 		g.send(request)
 	} else if n%5 == 0 {
@@ -172,21 +176,26 @@ func comesUp(t *testing.T, rtt time.Duration, standby [2]int, offset int) bool {
 		go g.chooser.Run(t.Context())
 		gateways = append(gateways, g)
 	}
+
 	ticker := time.NewTicker(50 * time.Millisecond) // in the virtual time of synctest
 	defer ticker.Stop()
+
 	for n := 0; n < 1200 && gateways[0].replies < 2; n++ {
 		for i, g := range gateways {
 			if n < i*offset {
 				continue
 			}
+
 			candidates := []string{addrs[1-i]}
 			if standby[i] >= 0 {
 				candidates = slices.Insert(candidates, standby[i], "203.0.113.1:51840")
 			}
+
 			g.chooser.Set(map[endpoint.Key]endpoint.Candidates{{}: {UDP: candidates}})
 			synctest.Wait()
 			g.tick(n - i*offset)
 		}
+
 		for len(network.packets) > 0 && !network.packets[0].arrival.After(time.Now()) {
 			p := network.packets[0]
 			network.packets = network.packets[1:]
@@ -198,6 +207,7 @@ func comesUp(t *testing.T, rtt time.Duration, standby [2]int, offset int) bool {
 		}
 		<-ticker.C
 	}
+
 	return gateways[0].replies >= 2
 }
 

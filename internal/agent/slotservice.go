@@ -18,20 +18,24 @@ const slotServiceSyncInterval = 10 * time.Second
 func (a *Agent) syncSlotServices(ctx context.Context) {
 	ticker := time.NewTicker(slotServiceSyncInterval)
 	defer ticker.Stop()
+
 	for {
 		a.mu.Lock()
 		held := localState{self: a.cfg.Node, holders: a.holders}.heldSlots()
 		self := selfAddr(a.cfg, a.snapshot)
 		slots := a.snapshot.Slots
 		a.mu.Unlock()
+
 		if len(held) > 0 {
 			a.observeLeases(ctx, slots)
 		}
+
 		for _, slot := range held {
 			if self.IsValid() {
 				a.setProblem("gateway Service", a.ensureSlotEndpoint(ctx, slot, self))
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return

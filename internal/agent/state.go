@@ -22,6 +22,7 @@ func loadState(file string) (view.Snapshot, bool, error) {
 	if err != nil {
 		return view.Snapshot{}, false, fmt.Errorf("read state file: %w", err)
 	}
+
 	var s view.Snapshot
 	if err := json.Unmarshal(data, &s); err != nil {
 		return view.Snapshot{}, false, fmt.Errorf("parse state file %s: %w", file, err)
@@ -39,6 +40,7 @@ func saveState(file string, s view.Snapshot) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return fmt.Errorf("write state file: %w", err)
 	}
+
 	tmp := file + ".new"
 	if err := os.WriteFile(tmp, data, 0o600); err != nil {
 		return fmt.Errorf("write state file: %w", err)

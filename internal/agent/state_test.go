@@ -21,11 +21,13 @@ func TestLoadState_FirstFormat(t *testing.T) {
 	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, when := range []string{"original", "saved again"} {
 		s, ok, err := loadState(file)
 		if err != nil || !ok || len(s.Peers) != 1 {
 			t.Fatalf("%s: %+v, %v, %v", when, s, ok, err)
 		}
+
 		pods := netip.MustParsePrefix("10.244.0.0/16")
 		got := [][]address.Alias{s.Peers[0].Remote, s.Peers[0].Local}
 		want := [][]address.Alias{{{Range: pods, As: netip.MustParsePrefix("100.64.0.0/16")}},
@@ -52,6 +54,7 @@ func TestPreviousSnapshot(t *testing.T) {
 	if s := a.previousSnapshot(); len(s.Keys) != 1 {
 		t.Errorf("with a state file: got %v, want its key", s)
 	}
+
 	a.saved = view.Snapshot{Nodes: []view.Node{{Name: "one"}}}
 	if s := a.previousSnapshot(); s.Keys != nil {
 		t.Errorf("with a snapshot without keys: got %v, want no keys", s)

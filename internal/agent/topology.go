@@ -35,9 +35,11 @@ func buildTopology(s view.Snapshot, state localState) tunnel.Topology {
 		Answer: state.dnsAddrs, Told: s.Told, NodeIPs: s.NodeIPs,
 		API: tunnel.API{Service: s.APIService, Endpoints: s.APIEndpoints},
 	}
+
 	for _, n := range s.Nodes {
 		t.Nodes = append(t.Nodes, tunnel.Node{Name: n.Name, Addrs: n.Addrs, PodCIDRs: n.PodCIDRs, Gateway: n.Gateway})
 	}
+
 	for k := range s.Slots {
 		slot := tunnel.Slot{}
 		if k < len(state.holders) {
@@ -48,6 +50,7 @@ func buildTopology(s view.Snapshot, state localState) tunnel.Topology {
 		}
 		t.Slots = append(t.Slots, slot)
 	}
+
 	for _, p := range s.Peers {
 		t.Peers = append(t.Peers, buildPeer(p, t, state))
 	}
@@ -60,23 +63,28 @@ func buildPeer(p view.Peer, t tunnel.Topology, state localState) tunnel.Peer {
 		Remote: p.Remote, Local: p.Local, Guarded: p.Guarded, Strangers: p.Strangers, Exchanges: p.Exchanges, Offered: p.Offered,
 		Offers: allowedPorts(p.Offers), Ports: allowedPorts(p.Ports), Doors: allowedPorts(p.Doors),
 	}
+
 	for _, s := range p.Shortcuts { // appended last, so that a lookup finds the regular alias first
 		peer.Remote = append(slices.Clip(peer.Remote), s.Alias)
 		peer.Shortcuts = append(peer.Shortcuts, tunnel.Shortcut{As: s.As, Tenant: s.Tenant})
 	}
+
 	setNetworks(&peer, p)
 	for _, o := range p.Opened {
 		peer.Opened = append(peer.Opened, tunnel.AllowedCIDR{Alias: o.Alias, Reachable: o.Reachable, Ports: allowedPorts(o.Ports)})
 	}
+
 	for _, s := range p.Services {
 		peer.Services = append(peer.Services, tunnel.ServiceAddress(s))
 		peer.Twins = p.Twins
 	}
+
 	for k, slot := range p.Slots {
 		key, err := wgtypes.ParseKey(slot.PublicKey)
 		if err != nil {
 			break // slot numbers must not shift
 		}
+
 		ps := tunnel.PeerSlot{PublicKey: key}
 		ps.NextPublicKey, _ = wgtypes.ParseKey(slot.NextPublicKey) // zero if there is none
 		if k < len(t.Slots) && t.Slots[k].Holder == state.self {
@@ -84,6 +92,7 @@ func buildPeer(p view.Peer, t tunnel.Topology, state localState) tunnel.Peer {
 		}
 		peer.Slots = append(peer.Slots, ps)
 	}
+
 	return peer
 }
 
@@ -93,9 +102,11 @@ func setNetworks(peer *tunnel.Peer, p view.Peer) {
 	for _, ports := range p.Networks.Allowed {
 		peer.Networks.Allowed = append(peer.Networks.Allowed, tunnel.NetworkPorts(ports))
 	}
+
 	if len(p.Zones) > 0 {
 		peer.DNSPort = names.PeerPort
 	}
+
 	for _, n := range p.TenantNetworks {
 		peer.Remote = append(slices.Clip(peer.Remote), n.Alias)
 		peer.TenantNetworks = append(peer.TenantNetworks, tunnel.TenantNetwork(n))
@@ -151,6 +162,7 @@ func heldPaths(s view.Snapshot, state localState) []path {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -178,6 +190,7 @@ func probeTargets(s view.Snapshot, state localState, maxMTU func(probe.Key) int)
 			Initiate: isInitiator(s.ClusterID, p.peer, p.slot), MaxMTU: maxMTU(key),
 		})
 	}
+
 	for _, p := range s.Peers {
 		if t, ok := sampleTarget(s, state.self, p); ok {
 			out = append(out, t)
@@ -208,6 +221,7 @@ func sampleTarget(s view.Snapshot, self string, p view.Peer) (probe.Target, bool
 			local = n.Addrs[0]
 		}
 	}
+
 	for i := range p.SampleNodes {
 		remote, ok := aliasOf(p.Remote, p.SampleNodes[(index+i)%len(p.SampleNodes)])
 		if ok && local.IsValid() && remote.Is4() == local.Is4() {
@@ -226,11 +240,13 @@ func samplePods(s view.Snapshot, state localState, up func(probe.Key) bool) (out
 			nodeIPs = n.Addrs
 		}
 	}
+
 	sampled := map[string]bool{}
 	for _, path := range heldPaths(s, state) {
 		if sampled[path.peer.Name] || !up(probe.Key{Peer: path.peer.Name, Slot: path.slot}) {
 			continue
 		}
+
 		sampled[path.peer.Name] = true
 		for _, pod := range path.peer.SamplePods {
 			remote, podOK := aliasOf(path.peer.Remote, pod.Addr)
@@ -241,6 +257,7 @@ func samplePods(s view.Snapshot, state localState, up func(probe.Key) bool) (out
 			}
 		}
 	}
+
 	return out
 }
 

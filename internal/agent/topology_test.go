@@ -82,6 +82,7 @@ func TestAliasOf(t *testing.T) {
 		{Range: netip.MustParsePrefix("10.0.0.0/11"), As: netip.MustParsePrefix("10.32.0.0/11")},
 		{Range: netip.MustParsePrefix("fd00:1::/48"), As: netip.MustParsePrefix("fd00:2::/48")},
 	}
+
 	for in, want := range map[string]string{
 		"192.0.2.200": "100.64.7.200", "10.31.255.254": "10.63.255.254", "10.0.0.0": "10.32.0.0",
 		"fd00:1:0:5::9": "fd00:2:0:5::9", "198.51.100.1": "invalid IP",
@@ -105,6 +106,7 @@ func TestProbeTargets(t *testing.T) {
 			SampleNodes: addrs("203.0.113.1", "203.0.113.2"),
 		}},
 	}
+
 	got := probeTargets(s, localState{self: "two", holders: []string{"one", "two"}}, func(probe.Key) int { return 1420 })
 	want := []probe.Target{
 		{Key: probe.Key{Peer: "b", Slot: 1}, Local: tunnel.SlotAddr("id-a", 1), Remote: tunnel.SlotAddr("id-b", 1),
@@ -112,6 +114,7 @@ func TestProbeTargets(t *testing.T) {
 		{Key: probe.Key{Peer: "b", Slot: -1}, Local: netip.MustParseAddr("192.0.2.2"),
 			Remote: netip.MustParseAddr("100.64.1.2"), Initiate: true},
 	}
+
 	if diff := cmp.Diff(want, got, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
 		t.Errorf("targets (-want +got):\n%s", diff)
 	}

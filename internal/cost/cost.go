@@ -63,10 +63,12 @@ func Requests(pod *corev1.Pod) Amounts {
 	owner := metav1.GetControllerOfNoCopy(pod)
 	ofDaemonSet := owner != nil && owner.Kind == "DaemonSet"
 	offloaded := podstatus.Condition(pod, v1alpha1.PodConditionOffloaded)
+
 	waits := offloaded != nil && offloaded.Status == corev1.ConditionFalse && offloaded.Reason != v1alpha1.ReasonTwinCannotStart
 	if guard || waits || podstatus.IsTerminal(pod) || ofDaemonSet {
 		return nil
 	}
+
 	amounts := Amounts{}
 	for name, quantity := range podresource.PodRequests(pod, podresource.PodResourcesOptions{}) {
 		switch value := quantity.AsApproximateFloat64(); {
@@ -83,6 +85,7 @@ func Requests(pod *corev1.Pod) Amounts {
 			amounts[Resource(name)] = min(value, maxAmount)
 		}
 	}
+
 	if len(amounts) == 0 {
 		amounts[NoRequests] = 1
 	}
@@ -101,6 +104,7 @@ func PricesOf(p *v1alpha1.Peering, pool string) Prices {
 	if p == nil || p.Spec.Borrow == nil {
 		return prices
 	}
+
 	prices.override(p.Spec.Borrow.Prices)
 	for _, borrowed := range p.Spec.Borrow.Pools {
 		if borrowed.Name == pool {
@@ -117,6 +121,7 @@ func (p *Prices) override(with *v1alpha1.Prices) {
 	if with.Currency != p.Currency {
 		clear(p.PerHour)
 	}
+
 	p.Currency = with.Currency
 	for resource, price := range map[Resource]v1alpha1.Price{CPU: with.CPUHour, Memory: with.GiBHour, GPU: with.GPUHour} {
 		if value, err := strconv.ParseFloat(string(price), 64); err == nil && value >= 0 {
@@ -157,31 +162,37 @@ func Rates(peerings []*v1alpha1.Peering, nodes []*corev1.Node, pods []*corev1.Po
 			virtual[node.Name] = Key{Peer: peer, Pool: node.Labels[v1alpha1.LabelPool]}
 		}
 	}
+
 	byKey := map[Key]Rate{}
 	for _, pod := range pods {
 		key, offloaded := virtual[pod.Spec.NodeName]
 		if !offloaded {
 			continue
 		}
+
 		requests := Requests(pod)
 		if requests == nil {
 			continue
 		}
+
 		key.Namespace = pod.Namespace
 		rate, found := byKey[key]
 		if !found {
 			rate = Rate{Key: key, Requests: Amounts{}}
 		}
+
 		rate.Pods++
 		for resource, amount := range requests {
 			rate.Requests[resource] += amount
 		}
 		byKey[key] = rate
 	}
+
 	byName := map[string]*v1alpha1.Peering{}
 	for _, p := range peerings {
 		byName[p.Name] = p
 	}
+
 	rates := slices.SortedFunc(maps.Values(byKey), func(a, b Rate) int { return a.Compare(b.Key) })
 	for i := range rates {
 		rates[i].price(PricesOf(byName[rates[i].Peer], rates[i].Pool))

@@ -111,11 +111,13 @@ func TestRates(t *testing.T) {
 			newPod("shop", "cloud", "cpu", "1"), newPod("shop", "cloud", "cpu", "2", "memory", "4Gi"),
 			newPod("ml", "cloud.europe", "cpu", "3", "memory", "1Gi"),
 		})
+
 	want := []Rate{
 		{Key: Key{"ml", "cloud", "europe"}, Pods: 1, Requests: Amounts{CPU: 3, Memory: 1}, Currency: "EUR", PerHour: 3, Unpriced: []Resource{Memory}},
 		{Key: Key{"shop", "cloud", ""}, Pods: 2, Requests: Amounts{CPU: 3, Memory: 4}, Currency: "USD", PerHour: 2.5},
 		{Key: Key{"shop", "lab", ""}, Pods: 1, Requests: Amounts{CPU: 1}, Unpriced: []Resource{CPU}},
 	}
+
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

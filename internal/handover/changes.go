@@ -37,6 +37,7 @@ func contentOf(o Object) any {
 	case *corev1.ConfigMap:
 		return corev1.ConfigMap{Data: o.Data, BinaryData: o.BinaryData}
 	}
+
 	return withMetadata(o, metav1.ObjectMeta{})
 }
 

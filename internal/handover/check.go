@@ -83,12 +83,14 @@ func Check(f Facts, options Options) Verdict {
 		c.refuse(CauseOptions, "", "Name the namespace of an application.", "home has no namespace %s that can be handed over", f.Namespace)
 		return c.verdict
 	}
+
 	for _, b := range List[rbacv1.ClusterRoleBinding](f.Home.Objects, "") {
 		if slices.ContainsFunc(b.Subjects, func(s rbacv1.Subject) bool { return s.Namespace == f.Namespace }) {
 			c.clusterRoleBindings = append(c.clusterRoleBindings, b)
 			c.warn("%s is not copied: create it in the cloud if the pods need it", NameOf(b))
 		}
 	}
+
 	c.checkPeering(ns)
 	c.checkWorkloads()
 	c.checkOtherPods()
@@ -102,9 +104,11 @@ func Check(f Facts, options Options) Verdict {
 		c.checkConflicts()
 		c.checkNativePods()
 	}
+
 	for _, o := range f.Home.list(f.Namespace, CopiedKinds()...) {
 		c.seen[NameOf(o)] = true
 	}
+
 	for _, name := range options.Leave {
 		if !c.seen[name] {
 			c.refuse(CauseOptions, name, "Correct --leave.", "namespace %s has no %s", f.Namespace, name)
@@ -142,6 +146,7 @@ func (c *checker) checkPeering(ns *corev1.Namespace) {
 	} else if value := ns.Labels[v1alpha1.LabelOffload]; value == v1alpha1.OffloadDisabled || value == v1alpha1.OffloadServices {
 		c.refuse(CauseResidency, "", "If it may leave, set the label to enabled.", "namespace %s has the label %s=%s", ns.Name, v1alpha1.LabelOffload, value)
 	}
+
 	if len(c.patches()) > 0 {
 		c.warn("the patches of the namespace's OffloadPolicies are not copied: put their changes into the manifests for -f")
 	}
@@ -196,6 +201,7 @@ func (c *checker) workloadRecord(o Object) Workload {
 			w.Retention = r
 		}
 	}
+
 	return w
 }
 
@@ -257,6 +263,7 @@ func (c *checker) checkGitOps(o Object) {
 			tool = max(tool, name)
 		}
 	}
+
 	if isManagedByArgoCD(o) {
 		tool = "Argo CD"
 	}
@@ -348,9 +355,11 @@ func (c *checker) checkOtherPods() {
 			c.refuse(CauseUnsupported, subject, remedyLeave, "%s %s", subject, what)
 		}
 	}
+
 	for _, o := range List[appsv1.DaemonSet](c.Home.Objects, c.Namespace) {
 		other(NameOf(o), "runs on the nodes at home")
 	}
+
 	for _, pod := range List[corev1.Pod](c.Home.Objects, c.Namespace) {
 		name, found := policy.WorkloadOf(pod)
 		switch owner := metav1.GetControllerOfNoCopy(pod); {
@@ -390,6 +399,7 @@ func (c *checker) checkMoves() {
 			c.refuse(CauseNotMigrated, NameOf(m), "Wait for it, or roll it back.", "the Migration %s is running", m.Name)
 		}
 	}
+
 	for _, t := range List[v1alpha1.VolumeTransfer](c.Home.Objects, "") {
 		if phase := t.Status.Phase; t.Spec.Namespace == c.Namespace && phase != v1alpha1.TransferReleased && phase != v1alpha1.TransferAborted {
 			c.refuse(CauseNotMigrated, NameOf(t), "When it has completed, run spillway migrate release volumetransfer/"+t.Name+".",

@@ -18,6 +18,7 @@ func (c *checker) checkConflicts() {
 	if up := meta.FindStatusCondition(c.Home.Peering.Status.Conditions, v1alpha1.ConditionTunnelUp); up != nil && up.Status != metav1.ConditionTrue {
 		c.refuse(CausePeering, "", "Run spillway status.", "the tunnel is not up: %s", up.Message)
 	}
+
 	const remedy = "A handover needs that namespace for itself: find out who owns the object, and agree on moving it to another one."
 	switch ns := Get[corev1.Namespace](c.Cloud.Objects, "", c.Namespace); {
 	case ns == nil:
@@ -26,20 +27,24 @@ func (c *checker) checkConflicts() {
 		c.refuse(CauseConflict, "", "Wait until it is gone.", "namespace %s of the cloud is terminating, or belongs to a tenant", c.Namespace)
 		return
 	}
+
 	for _, o := range c.Cloud.list(c.Namespace, append(workloadKinds(), &corev1.PersistentVolumeClaim{})...) {
 		c.refuse(CauseConflict, NameOf(o), remedy, "the cloud's namespace %s already has %s", c.Namespace, NameOf(o))
 	}
+
 	// The copies of NetworkPolicies, quotas and Services would apply to any other pod of the namespace.
 	for _, pod := range List[corev1.Pod](c.Cloud.Objects, c.Namespace) {
 		if !podstatus.IsTerminal(pod) && pod.DeletionTimestamp == nil {
 			c.refuse(CauseConflict, "", "Agree with their owner on moving them to another namespace.", "pods run in the cloud's namespace %s", c.Namespace)
 		}
 	}
+
 	for _, s := range c.services() {
 		if have := c.Cloud.Find(s); have != nil && (!isMirror(have) || have.GetLabels()[v1alpha1.LabelHandoverLink] != c.Cloud.Peering.Name) {
 			c.refuse(CauseConflict, NameOf(s), remedy, "the cloud's namespace %s already has %s", c.Namespace, NameOf(s))
 		}
 	}
+
 	for _, o := range c.originals(&corev1.Secret{}, &corev1.ConfigMap{}) {
 		if have := c.Cloud.Find(o); have != nil && c.hasOtherData(have) {
 			c.warn("%s exists in the cloud with other data, and stays unchanged", NameOf(o))
@@ -132,6 +137,7 @@ func replicasThatFit(pod *corev1.Pod, node *corev1.Node, used []corev1.ResourceL
 	if fit.RequirementsOf(pod).Check(node).Cause != fit.None || node.Spec.Unschedulable || node.Labels[v1alpha1.LabelPeer] != "" {
 		return 0
 	}
+
 	counts := []int64{node.Status.Allocatable.Pods().Value() - int64(len(used))}
 	for name, request := range podresource.PodRequests(pod, podresource.PodResourcesOptions{}) {
 		free := node.Status.Allocatable[name].DeepCopy()
@@ -142,5 +148,6 @@ func replicasThatFit(pod *corev1.Pod, node *corev1.Node, used []corev1.ResourceL
 			counts = append(counts, free.MilliValue()/request.MilliValue())
 		}
 	}
+
 	return max(0, slices.Min(counts))
 }

@@ -19,9 +19,11 @@ func (c *checker) checkServices() {
 			c.warn("service/%s is copied as ClusterIP: its manifest creates the %s after finish", s.Name, s.Spec.Type)
 		}
 	}
+
 	if c.Cloud.Objects == nil {
 		return
 	}
+
 	c.checkReferences()
 	for _, s := range slices.Concat(c.openServices(), c.services()) {
 		export := Get[mcs.ServiceExport](c.Home.Objects, s.Namespace, s.Name)
@@ -34,6 +36,7 @@ func (c *checker) checkServices() {
 			c.warn("the cloud has its own Service %s/%s: native pods reach that one, and not home's", s.Namespace, s.Name)
 		}
 	}
+
 	for _, side := range []Side{Home, Cloud} {
 		if s := c.exchange(side, c.exchanged()); s != nil && len(s.Object.(*v1alpha1.Peering).Spec.Services.Namespaces) > v1alpha1.MaxExchangedNamespaces {
 			c.refuse(CausePeering, "", "Run spillway peer again, with --services '*'.",
@@ -48,6 +51,7 @@ func (c *checker) checkReferences() {
 	for _, o := range List[corev1.ConfigMap](c.Home.Objects, c.Namespace) {
 		data[o.Name] = o.Data
 	}
+
 	for _, w := range c.record.Workloads {
 		for _, ref := range translate.ServiceRefs(c.Namespace, &TemplateOf(c.workload(Home, w)).Spec, data, c.Hidden) {
 			if c.Cloud.get(&corev1.Service{}, ref.Namespace, ref.Service) == nil {
@@ -67,12 +71,14 @@ func (c *checker) checkNetworkPolicies() {
 		for _, rule := range policy.Spec.Ingress {
 			missing = append(missing, missingCIDRs(rule.From, cidrs)...)
 		}
+
 		slices.Sort(missing)
 		if len(missing) > 0 {
 			c.refuse(CauseNetworkPolicy, NameOf(o), "Until the callers are handed over too, add to its rules: - ipBlock: {cidr: "+
 				strings.Join(slices.Compact(missing), "} and - ipBlock: {cidr: ")+"}",
 				"%s allows callers by label, which cannot match pods of the other cluster", NameOf(o))
 		}
+
 		if slices.ContainsFunc(policy.Spec.Egress, func(rule networkingv1.NetworkPolicyEgressRule) bool {
 			isDNS := len(rule.Ports) > 0 && rule.Ports[0].Port != nil && rule.Ports[0].Port.IntValue() == 53
 			return !isDNS && len(missingCIDRs(rule.To, cidrs)) > 0
@@ -89,6 +95,7 @@ func (c *checker) callerCIDRs() (cidrs []string) {
 	if p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil || p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return nil
 	}
+
 	add := func(ranges []v1alpha1.NetworkRange, aliases []v1alpha1.Alias, nodes []string) {
 		for _, r := range ranges {
 			cidr, _ := netip.ParsePrefix(r.CIDR) // an invalid CIDR contains no address
@@ -98,12 +105,14 @@ func (c *checker) callerCIDRs() (cidrs []string) {
 			}) {
 				continue
 			}
+
 			cidrs = append(cidrs, r.CIDR)
 			if i := slices.IndexFunc(aliases, func(a v1alpha1.Alias) bool { return a.Range == r.CIDR }); i >= 0 {
 				cidrs[len(cidrs)-1] = aliases[i].As
 			}
 		}
 	}
+
 	add(p.Spec.Tunnel.Remote.Ranges, p.Spec.Tunnel.Aliases, nil)
 	add(p.Status.Tunnel.Local.Ranges, p.Spec.Tunnel.Remote.Aliases, p.Status.Tunnel.Local.SampleNodes)
 	slices.Sort(cidrs)
@@ -115,6 +124,7 @@ func missingCIDRs(peers []networkingv1.NetworkPolicyPeer, cidrs []string) []stri
 	if !slices.ContainsFunc(peers, func(p networkingv1.NetworkPolicyPeer) bool { return p.IPBlock == nil }) {
 		return nil
 	}
+
 	return slices.DeleteFunc(slices.Clone(cidrs), func(cidr string) bool {
 		want, _ := netip.ParsePrefix(cidr) // an invalid CIDR is in no ipBlock
 		return slices.ContainsFunc(peers, func(p networkingv1.NetworkPolicyPeer) bool {

@@ -28,6 +28,7 @@ func TestCheck(t *testing.T) {
 	with := func(name, key, value string) metav1.ObjectMeta {
 		return metav1.ObjectMeta{Namespace: shop, Name: name, Labels: map[string]string{key: value}}
 	}
+
 	policy := func(from ...networkingv1.NetworkPolicyPeer) func(*world) {
 		return add(Home, &networkingv1.NetworkPolicy{ObjectMeta: named(shop, "in"), Spec: networkingv1.NetworkPolicySpec{
 			Ingress: []networkingv1.NetworkPolicyIngressRule{{From: append(from, networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{}})}}}})

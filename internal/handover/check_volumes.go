@@ -21,6 +21,7 @@ func (c *checker) checkPVCs() {
 		if isEphemeral(pvc) || pvc.DeletionTimestamp != nil {
 			continue
 		}
+
 		users, moves, stays := c.usersOf(pvc.Name)
 		name := NameOf(pvc)
 		pv := Get[corev1.PersistentVolume](c.Home.Objects, "", pvc.Spec.VolumeName)
@@ -61,6 +62,7 @@ func (c *checker) usersOf(pvc string) (users []string, moves, stays bool) {
 		if set, ok := o.(*appsv1.StatefulSet); ok {
 			names, refers = ordinalUsers(set, pvc, refers)
 		}
+
 		switch {
 		case !refers:
 		case c.leaves(o):
@@ -70,6 +72,7 @@ func (c *checker) usersOf(pvc string) (users []string, moves, stays bool) {
 			moves = true
 		}
 	}
+
 	for _, pod := range List[corev1.Pod](c.Home.Objects, c.Namespace) {
 		left := slices.ContainsFunc(pod.OwnerReferences, func(o metav1.OwnerReference) bool {
 			return slices.Contains(c.record.Leave, strings.ToLower(o.Kind)+"/"+o.Name)
@@ -79,6 +82,7 @@ func (c *checker) usersOf(pvc string) (users []string, moves, stays bool) {
 			stays = true
 		}
 	}
+
 	return users, moves, stays
 }
 
@@ -89,6 +93,7 @@ func ordinalUsers(set *appsv1.StatefulSet, pvc string, inTemplate bool) (pods []
 	for n := start; n < end && inTemplate; n++ {
 		pods = append(pods, "pod/"+set.Name+"-"+strconv.Itoa(int(n)))
 	}
+
 	for _, t := range set.Spec.VolumeClaimTemplates {
 		suffix, found := strings.CutPrefix(pvc, t.Name+"-"+set.Name+"-")
 		if n, err := strconv.ParseUint(suffix, 10, 31); found && err == nil {
@@ -98,6 +103,7 @@ func ordinalUsers(set *appsv1.StatefulSet, pvc string, inTemplate bool) (pods []
 			return pods, true
 		}
 	}
+
 	return pods, inTemplate
 }
 
@@ -113,12 +119,15 @@ func (c *checker) checkDisk(pvc *corev1.PersistentVolumeClaim, pv *corev1.Persis
 			cause = CauseVolume
 			remedy = "No pod mounts it. Keep it at home with --leave " + name + "."
 		}
+
 		c.refuse(cause, name, remedy, "the data of %s is not in %s", name, c.record.Peering)
 		return
 	}
+
 	if c.Cloud.Objects == nil {
 		return
 	}
+
 	d := Disk{PVC: pvc.Name, User: user, HomeVolume: pv.Name, Twin: cmp.Or(pv.Annotations[v1alpha1.AnnotationTwinName], pvc.Name),
 		TwinNamespace: TenantNamespace(c.Cloud.Peering, cmp.Or(pv.Annotations[v1alpha1.AnnotationOriginNamespace], c.Namespace))}
 	if twin := c.pvc(Home, d); twin != nil {
@@ -132,6 +141,7 @@ func (c *checker) checkDisk(pvc *corev1.PersistentVolumeClaim, pv *corev1.Persis
 		c.refuse(CauseVolume, name, "See its events.", "the twin of %s is not bound in the cloud", name)
 		return
 	}
+
 	d.ReclaimPolicy = c.volume(d).Spec.PersistentVolumeReclaimPolicy
 	d.Retained = pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
 	c.record.Disks = append(c.record.Disks, d)

@@ -97,9 +97,11 @@ func (p *planner) exchange(side Side, namespaces []string) *Step {
 				added = append(added, name)
 			}
 		}
+
 		if borrow := p.Home.Peering.Spec.Borrow; borrow != nil && len(borrow.Networks) > 0 && !slices.Contains(services.NetworkNamespaces, p.Namespace) {
 			services.NetworkNamespaces = append(services.NetworkNamespaces, p.Namespace)
 		}
+
 		o.Spec.Services = services
 		set(&o.Annotations, v1alpha1.AnnotationHandoverNamespaces, strings.Join(added, ","))
 	})
@@ -117,6 +119,7 @@ func internalSpec(from *corev1.ServiceSpec) corev1.ServiceSpec {
 	for i := range spec.Ports {
 		spec.Ports[i].NodePort = 0
 	}
+
 	switch {
 	case from.Type == corev1.ServiceTypeExternalName:
 		spec.Type = from.Type
@@ -158,6 +161,7 @@ func (p *planner) linkService(home *corev1.Service) *Step {
 	case !isLink(have) && !isCopy(have):
 		return nil // the Service in the cloud is a user's, and Check has warned about it
 	}
+
 	return p.export(Home, home)
 }
 
@@ -200,6 +204,7 @@ func (p *planner) joinService(s *corev1.Service) *Step {
 			makeSingleStack(o) // version 0.4 created mirrors with the default ipFamilyPolicy
 		})
 	}
+
 	return first(func() *Step { return p.export(Home, s) }, func() *Step { return p.export(Cloud, s) }, func() *Step {
 		return each([]Side{Cloud, Home}, func(side Side) *Step {
 			c := p.cluster(side)
@@ -228,6 +233,7 @@ func (p *planner) awaitImports() *Step {
 	if slices.ContainsFunc(p.record.Workloads, func(w Workload) bool { return p.workload(Cloud, w) != nil }) {
 		return nil
 	}
+
 	for _, side := range []Side{Home, Cloud} {
 		c := meta.FindStatusCondition(p.cluster(side).Peering.Status.Conditions, v1alpha1.ConditionServicesExchanged)
 		c = cmp.Or(c, &metav1.Condition{Message: "no status yet"})
@@ -235,11 +241,13 @@ func (p *planner) awaitImports() *Step {
 			return wait("the exchange of Services %s: %s", locative(side), c.Message)
 		}
 	}
+
 	for _, s := range slices.Concat(p.openServices(), p.services()) {
 		if p.Home.get(&mcs.ServiceExport{}, s.Namespace, s.Name) != nil && p.Cloud.get(&mcs.ServiceImport{}, s.Namespace, s.Name) == nil {
 			return wait("the cloud to import Service %s/%s", s.Namespace, s.Name)
 		}
 	}
+
 	back := &planner{Facts: p.Facts, record: p.record, from: Cloud, to: Home}
 	return each(p.record.Workloads, func(w Workload) *Step { return back.awaitEndpoints(p.pods(Home, w)) })
 }

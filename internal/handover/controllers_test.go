@@ -33,11 +33,13 @@ func (w *world) tick() {
 		}
 		w.syncCronJob(side)
 	}
+
 	for _, controller := range []func(){w.reflect, w.syncVolumes, w.runPods} {
 		if w.rand.IntN(3) > 0 {
 			controller()
 		}
 	}
+
 	w.checkRequests()
 	running := map[string]string{}
 	for _, pod := range List[corev1.Pod](w.cloud, "") {
@@ -45,6 +47,7 @@ func (w *world) tick() {
 		if key == "db" {
 			key = pod.Name
 		}
+
 		if pod.Status.Phase == corev1.PodRunning && key != "web" && key != "api" && !w.isEmpty(Cloud, pod) {
 			if other := running[key]; other != "" && other != pod.Namespace {
 				w.Fatalf("%s runs in both %s and %s", key, other, pod.Namespace)
@@ -52,6 +55,7 @@ func (w *world) tick() {
 			running[key] = pod.Namespace
 		}
 	}
+
 	if w.home.get(&corev1.ConfigMap{}, v1alpha1.SystemNamespace, RecordName(shop)) != nil && !w.disturbed && !w.tunnelDown {
 		if n := clusterset.CountReady(slices.DeleteFunc(List[discoveryv1.EndpointSlice](w.home, shop), func(s *discoveryv1.EndpointSlice) bool {
 			return s.Labels[discoveryv1.LabelServiceName] != "web"
@@ -71,6 +75,7 @@ func (w *world) syncWorkloads(side Side) {
 			if pod == nil {
 				continue
 			}
+
 			wanted[pod.Namespace+"/"+pod.Name] = true
 			if have := objects.Find(pod); have == nil {
 				w.create(side, pod)
@@ -81,10 +86,12 @@ func (w *world) syncWorkloads(side Side) {
 				}
 			}
 		}
+
 		status := [3]int32{int32(o.GetGeneration()), count, ready}
 		if w.statuses[o.GetUID()] == status {
 			continue
 		}
+
 		w.statuses[o.GetUID()] = status
 		edit(w, side, o, func(o Object) {
 			switch o := o.(type) {
@@ -95,11 +102,13 @@ func (w *world) syncWorkloads(side Side) {
 			}
 		})
 	}
+
 	for _, pod := range List[corev1.Pod](objects, "") {
 		name, owned := policy.WorkloadOf(pod)
 		if !owned || wanted[pod.Namespace+"/"+pod.Name] {
 			continue
 		}
+
 		w.delete(side, pod)
 		set := Get[appsv1.StatefulSet](objects, shop, name.Name)
 		pvc := objects.get(&corev1.PersistentVolumeClaim{}, shop, "data-"+pod.Name)
@@ -127,6 +136,7 @@ func (w *world) newPod(side Side, o Object, n int32) *corev1.Pod {
 			}
 		}
 	}
+
 	pod.OwnerReferences = []metav1.OwnerReference{owner}
 	return pod
 }
@@ -165,6 +175,7 @@ func (w *world) reflect() {
 			edit(w, Home, pod, func(o *corev1.Pod) { o.Status = twin.Status })
 		}
 	}
+
 	for _, pv := range List[corev1.PersistentVolume](w.home, "") {
 		pvc := Get[corev1.PersistentVolumeClaim](w.home, shop, pv.Spec.ClaimRef.Name)
 		if !revoked && (pvc == nil || pvc.Spec.VolumeName != pv.Name) && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
@@ -182,6 +193,7 @@ func (w *world) syncVolumes() {
 			}
 		}
 	}
+
 	for _, pvc := range List[corev1.PersistentVolumeClaim](w.cloud, "") {
 		phase := pvc.Status.Phase
 		if pv := Get[corev1.PersistentVolume](w.cloud, "", pvc.Spec.VolumeName); pv != nil && pv.Spec.ClaimRef.UID == pvc.UID {
@@ -193,6 +205,7 @@ func (w *world) syncVolumes() {
 			edit(w, Cloud, pvc, func(o *corev1.PersistentVolumeClaim) { o.Status.Phase = phase })
 		}
 	}
+
 	for _, pv := range List[corev1.PersistentVolume](w.cloud, "") {
 		ref := pv.Spec.ClaimRef
 		if pvc := Get[corev1.PersistentVolumeClaim](w.cloud, ref.Namespace, ref.Name); ref.UID != "" && (pvc == nil || pvc.UID != ref.UID) &&
@@ -222,6 +235,7 @@ func (w *world) runPods() {
 				mountable = pv.Spec.ClaimRef.UID == pvc.UID
 			}
 		}
+
 		switch {
 		case w.rand.IntN(2) == 0 || (pod.DeletionTimestamp != nil && isTwin && w.twinsNeverStop):
 		case pod.DeletionTimestamp != nil:
@@ -240,6 +254,7 @@ func (w *world) runPods() {
 				}
 				w.mounts[pv.Name] = key
 			}
+
 			edit(w, Cloud, pod, func(o *corev1.Pod) {
 				o.Status.Phase = corev1.PodRunning
 				if isTwin || !w.nativeNeverReady {
@@ -272,6 +287,7 @@ func (w *world) syncExchange(side Side) {
 			o.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: status}, {Type: v1alpha1.ConditionServicesExchanged, Status: status}}
 		})
 	}
+
 	for _, s := range List[corev1.Service](w.objects(side), "") {
 		slice := &discoveryv1.EndpointSlice{ObjectMeta: named(s.Namespace, "joined-"+s.Name)}
 		slice.Labels = map[string]string{discoveryv1.LabelServiceName: s.Name, v1alpha1.LabelExchange: v1alpha1.ExchangeJoined}
@@ -300,23 +316,28 @@ func (w *world) syncCronJob(side Side) {
 			})
 		}
 	}
+
 	live := Get[batchv1.CronJob](w.objects(side), shop, "report")
 	if w.now.Sub(w.cronJobs[side].read) >= 5*time.Second || live == nil {
 		w.cronJobs[side] = cachedCronJob{live, w.now}
 	}
+
 	cached := w.cronJobs[side].CronJob
 	due := w.now.Truncate(time.Minute)
 	if cached == nil || replicasOf(cached) == 0 {
 		return
 	}
+
 	last := &cached.CreationTimestamp
 	if cached.Status.LastScheduleTime != nil {
 		last = cached.Status.LastScheduleTime
 	}
+
 	job := &batchv1.Job{ObjectMeta: named(shop, fmt.Sprint("report-", due.Unix()/60))}
 	if !due.After(last.Time) || w.objects(side).Find(job) != nil {
 		return
 	}
+
 	job.OwnerReferences = []metav1.OwnerReference{{Kind: "CronJob", Name: "report", Controller: new(true)}}
 	w.put(side, job)
 	w.runs[job.Name]++

@@ -53,6 +53,7 @@ func isGenerated(o Object) bool {
 			return true
 		}
 	}
+
 	return slices.ContainsFunc([]string{v1alpha1.LabelExchange, v1alpha1.LabelOrigin, v1alpha1.LabelVolumeTransfer, v1alpha1.LabelGuard},
 		func(key string) bool { return o.GetLabels()[key] != "" })
 }
@@ -67,6 +68,7 @@ func (p *planner) originals(kinds ...Object) (out []Object) {
 			out = append(out, slices.DeleteFunc(p.Manifests.list(p.Namespace, kind), func(o Object) bool { return p.Home.Find(o) != nil })...)
 		}
 	}
+
 	return slices.DeleteFunc(out, func(o Object) bool {
 		if a, ok := o.(*autoscalingv2.HorizontalPodAutoscaler); ok &&
 			slices.Contains(p.record.Leave, strings.ToLower(a.Spec.ScaleTargetRef.Kind)+"/"+a.Spec.ScaleTargetRef.Name) {
@@ -152,6 +154,7 @@ func (p *planner) adaptClass(set *appsv1.StatefulSet, template *corev1.Persisten
 	if class := Get[storagev1.StorageClass](p.Cloud.Objects, "", name); name == "" || (class != nil && class.Provisioner != v1alpha1.VolumeProvisioner) {
 		return
 	}
+
 	template.Spec.StorageClassName = nil
 	delete(template.Annotations, corev1.BetaStorageClassAnnotation)
 	for _, d := range p.record.Disks {
@@ -179,6 +182,7 @@ func (p *planner) createNamespace() *Step {
 		want.Labels = userKeys(home.Labels)
 		want.Annotations = userKeys(home.Annotations)
 	}
+
 	switch have := Get[corev1.Namespace](p.Cloud.Objects, "", p.Namespace); {
 	case have == nil:
 		return create(Cloud, want)
@@ -191,6 +195,7 @@ func (p *planner) createNamespace() *Step {
 			}
 		})
 	}
+
 	return nil
 }
 
@@ -202,6 +207,7 @@ func (p *planner) copyAll(kinds ...Object) func() *Step {
 			if have == nil {
 				return create(Cloud, p.copyOf(o))
 			}
+
 			if account, ok := have.(*corev1.ServiceAccount); ok && isPristine(account) {
 				want := p.copyOf(o).(*corev1.ServiceAccount)
 				return patch(Cloud, account, func(o *corev1.ServiceAccount) {
@@ -211,6 +217,7 @@ func (p *planner) copyAll(kinds ...Object) func() *Step {
 					o.AutomountServiceAccountToken = want.AutomountServiceAccountToken
 				})
 			}
+
 			return p.refresh(have)
 		})
 	}
@@ -240,9 +247,11 @@ func Copies(f Facts, r *Record) (out []Object) {
 			out = append(out, p.copyOf(o))
 		}
 	}
+
 	for _, w := range r.Workloads {
 		out = append(out, p.copyOf(p.workload(Home, w)))
 	}
+
 	for _, d := range r.Disks {
 		out = append(out, p.nativePVC(d))
 	}

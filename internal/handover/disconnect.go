@@ -28,6 +28,7 @@ func (p *planner) disconnect() *Step {
 		case home == nil || !isLinked(s):
 			return remove(Cloud, s)
 		}
+
 		want := p.mirrorService(home)
 		return patch(Cloud, s, func(o *corev1.Service) {
 			o.Labels = want.Labels
@@ -39,6 +40,7 @@ func (p *planner) disconnect() *Step {
 	}); s != nil {
 		return s
 	}
+
 	for _, s := range slices.Concat(unlink(Cloud, p.Cloud), unlink(Home, p.Home)) {
 		_, isExport := s.Object.(*mcs.ServiceExport)
 		leadsHome := (s.Side == Home && isExport) || (s.Side == Cloud && !isExport)
@@ -46,6 +48,7 @@ func (p *planner) disconnect() *Step {
 			return s
 		}
 	}
+
 	return each([]Side{Home, Cloud}, func(side Side) *Step {
 		return patch(side, p.cluster(side).Peering, func(o *v1alpha1.Peering) { p.endExchange(o, last) })
 	})
@@ -61,6 +64,7 @@ func (p *planner) endExchange(o *v1alpha1.Peering, last bool) {
 	if services == nil {
 		return
 	}
+
 	services.NetworkNamespaces = slices.DeleteFunc(services.NetworkNamespaces, func(name string) bool { return name == p.Namespace })
 	services.Namespaces = slices.DeleteFunc(services.Namespaces, func(name string) bool { return last && slices.Contains(added, name) })
 	if len(services.Namespaces) == 0 {
@@ -85,6 +89,7 @@ func unlink(side Side, c Cluster) (steps []*Step) {
 			steps = append(steps, patch(side, service, unjoin))
 		}
 	}
+
 	return slices.DeleteFunc(steps, func(s *Step) bool { return s == nil })
 }
 
@@ -126,12 +131,14 @@ func DependenciesOf(home Cluster) (d Dependencies) {
 	for _, r := range Records(home.Objects, home.Peering.Name) {
 		unfinished[r.Namespace] = r.Phase != Finished
 	}
+
 	for _, o := range List[mcs.ServiceExport](home.Objects, metav1.NamespaceAll) {
 		if o.Labels[v1alpha1.LabelHandoverLink] == home.Peering.Name && !unfinished[o.Namespace] &&
 			Get[corev1.Service](home.Objects, o.Namespace, o.Name) != nil {
 			d.Services = append(d.Services, o.Namespace+"/"+o.Name)
 		}
 	}
+
 	if spec := home.Peering.Spec; spec.Borrow != nil && spec.Services != nil && len(spec.Services.NetworkNamespaces) > 0 {
 		for _, n := range spec.Borrow.Networks {
 			d.Networks = append(d.Networks, n.CIDR)

@@ -156,6 +156,7 @@ func (p *planner) nativePVC(d Disk) *corev1.PersistentVolumeClaim {
 			pvc.Spec.Resources = home.Spec.Resources
 		}
 	}
+
 	set(&pvc.Labels, v1alpha1.LabelHandover, copied)
 	return pvc
 }
@@ -239,6 +240,7 @@ func (p *planner) moveDisk(d Disk) *Step {
 	case !isParked(pv) && !isClaimedBy(pv, namespace, name) && !isClaimedBy(pv, toNamespace, toName):
 		return stop("Find out who has changed its claimRef, and restore it.", "the PersistentVolume %s no longer belongs to PVC %s", d.Volume, d.PVC)
 	}
+
 	// A kubelet mounts a volume only if its claimRef names the pod's PVC. So once the disk is parked, only pods that were
 	// bound to a node before can have it, and Facts has all of those.
 	if s := p.awaitUnmount(p.from, d); s != nil {

@@ -80,6 +80,7 @@ func (p *planner) adoptCopies() *Step {
 		if !isCopy(o) {
 			return nil
 		}
+
 		entries := slices.Clone(o.GetManagedFields())
 		if home := p.Home.Find(o); home != nil {
 			for _, e := range home.GetManagedFields() {
@@ -89,10 +90,12 @@ func (p *planner) adoptCopies() *Step {
 				}
 			}
 		}
+
 		entries = slices.DeleteFunc(entries, func(e metav1.ManagedFieldsEntry) bool { return e.Manager == FieldManager })
 		if len(entries) == 0 {
 			entries = []metav1.ManagedFieldsEntry{{}} // an empty list would leave the managed fields unchanged
 		}
+
 		return patch(Cloud, o, func(o Object) {
 			unmarkCopy(o)
 			o.SetManagedFields(entries)
@@ -183,6 +186,7 @@ func (p *planner) deletePVC(d Disk) *Step {
 	}); s != nil {
 		return s
 	}
+
 	switch mine := pvc != nil && pvc.Spec.VolumeName == d.HomeVolume; {
 	case mine && pvc.DeletionTimestamp == nil:
 		return remove(Home, pvc)

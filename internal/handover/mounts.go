@@ -71,12 +71,14 @@ func describeMounts(containers []corev1.Container, volumes []string) (out []stri
 				out = append(out, describeMount(m))
 			}
 		}
+
 		for _, device := range c.VolumeDevices {
 			if slices.Contains(volumes, device.Name) {
 				out = append(out, device.DevicePath)
 			}
 		}
 	}
+
 	return out
 }
 

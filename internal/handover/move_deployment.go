@@ -16,10 +16,12 @@ func (p *planner) moveDeployment(w Workload) *Step {
 		}
 		return nil
 	}
+
 	startTarget := func() *Step {
 		if !p.isHeld(target) {
 			return nil
 		}
+
 		replicas := w.Replicas
 		switch live := replicasOf(source); {
 		case live > 0 && p.to == Cloud:
@@ -29,6 +31,7 @@ func (p *planner) moveDeployment(w Workload) *Step {
 		}
 		return patch(p.to, target, func(o Object) { release(o, replicas) })
 	}
+
 	if w.StopsFirst != "" {
 		awaitReplacement := func() *Step {
 			if p.isStopped(source) {
@@ -38,6 +41,7 @@ func (p *planner) moveDeployment(w Workload) *Step {
 		}
 		return first(awaitReplacement, stopSource, awaitStop, p.moveDisks(w.String()), startTarget, p.awaitNative(w))
 	}
+
 	return first(startTarget, func() *Step {
 		if p.isStopped(source) || (p.to == Home && !slices.ContainsFunc(p.pods(Cloud, w), isReady)) {
 			return nil
@@ -58,6 +62,7 @@ func (p *planner) awaitReplicas(w Workload) *Step {
 			why = whyNotReady(pod)
 		}
 	}
+
 	if ready < want {
 		return wait("%s to be Ready %s: %d of %d pods%s", w, locative(p.to), ready, want, why)
 	}

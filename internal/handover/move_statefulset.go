@@ -19,9 +19,11 @@ func (p *planner) moveStatefulSet(w Workload) *Step {
 	for i := range w.Replicas {
 		ordinals = append(ordinals, w.FirstOrdinal+i)
 	}
+
 	if p.to == Cloud {
 		slices.Reverse(ordinals)
 	}
+
 	return first(
 		func() *Step { return p.dropExtraOrdinals(w) },
 		func() *Step { return each(ordinals, func(n int32) *Step { return p.moveOrdinal(w, n) }) },
@@ -40,6 +42,7 @@ func (p *planner) dropExtraOrdinals(w Workload) *Step {
 	if p.to == Cloud {
 		return nil
 	}
+
 	home := p.workload(Home, w)
 	native := p.workload(Cloud, w)
 	if want, _, held := p.holdOf(home); held && replicasOf(home) != want {
@@ -67,6 +70,7 @@ func (p *planner) moveOrdinal(w Workload, n int32) *Step {
 		}
 		return patch(p.from, source, func(o Object) { p.holdOrdinals(p.from, o, start, end) })
 	}
+
 	switch {
 	case !isObserved(source):
 		return wait("the controller of %s %s", w, locative(p.from))
@@ -75,12 +79,14 @@ func (p *planner) moveOrdinal(w Workload, n int32) *Step {
 	case pod != nil || (p.from == Home && p.hasTwin(name)):
 		return wait("pod %s to terminate %s", name, locative(p.from))
 	}
+
 	if s := p.moveDisks("pod/" + name)(); s != nil {
 		return s
 	}
 	if start, end := ordinalsOf(target); (start <= n && n < end) || (p.to == Home && !p.isHeld(target)) {
 		return nil
 	}
+
 	start := w.FirstOrdinal
 	end := n + 1
 	if p.to == Cloud {

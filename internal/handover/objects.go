@@ -32,6 +32,7 @@ func (s *Objects) Add(objects ...Object) {
 	if s.byType == nil {
 		s.byType = map[reflect.Type]map[string][]Object{}
 	}
+
 	for _, o := range objects {
 		t := reflect.TypeOf(o)
 		namespace := o.GetNamespace()
@@ -73,6 +74,7 @@ func (s *Objects) list(namespace string, kinds ...Object) (out []Object) {
 			out = append(out, byNamespace[namespace]...)
 		}
 	}
+
 	return out
 }
 

@@ -29,11 +29,13 @@ func afterEveryWrite(t *testing.T, goal Goal, test func(w *world, before []strin
 			if goal != Start {
 				w.complete(shop, Start)
 			}
+
 			step := w.run(shop, goal, writes)
 			done = step.Action == Done
 			if step.Action == Wait || step.Action == Stop {
 				t.Fatalf("%s: %s", step.Action, step.Message)
 			}
+
 			for range w.rand.IntN(3) * w.rand.IntN(10) {
 				w.tick()
 			}
@@ -58,12 +60,14 @@ func (w *world) expectFinish() {
 	if left := w.home.list(shop, append(workloadKinds(), &corev1.PersistentVolumeClaim{}, &v1alpha1.Migration{}, exportKind())...); len(left) > 0 {
 		w.Errorf("home still has %s", NameOf(left[0]))
 	}
+
 	for _, name := range []string{"data-db-0", "data-db-1", "data-db-2", "files"} {
 		pv := Get[corev1.PersistentVolume](w.cloud, "", "disk-"+name)
 		if !isClaimedBy(pv, shop, name) || pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
 			w.Errorf("the disk of %s is %+v", name, pv.Spec)
 		}
 	}
+
 	set := Get[appsv1.StatefulSet](w.cloud, shop, "db")
 	if set.Spec.Ordinals != nil || *set.Spec.PersistentVolumeClaimRetentionPolicy == *retainPVCs() || len(set.Labels)+len(set.Annotations) > 0 {
 		w.Errorf("the StatefulSet keeps traces of the handover: %+v", set)
@@ -148,6 +152,7 @@ func TestHomeIsScaledUp(t *testing.T) {
 		if stopped == 2 {
 			return
 		}
+
 		native := func() (disks int) {
 			for _, pv := range List[corev1.PersistentVolume](w.cloud, "") {
 				if strings.Contains(pv.Name, "db") && (pv.Spec.ClaimRef.Namespace == shop || isParked(pv)) {
@@ -156,6 +161,7 @@ func TestHomeIsScaledUp(t *testing.T) {
 			}
 			return disks
 		}
+
 		had := native()
 		w.scale(Home, db(), 2)
 		w.settle()
@@ -167,6 +173,7 @@ func TestHomeIsScaledUp(t *testing.T) {
 			w.expectRollback(before)
 			return
 		}
+
 		w.scale(Home, db(), stopped)
 		w.complete(shop, Start)
 		w.expectFinish()
@@ -196,11 +203,13 @@ func TestManifestsAreAppliedEarly(t *testing.T) {
 			}
 			w.scale(Cloud, o, map[string]int32{"db": 2, "files": 1, "web": 2}[o.GetName()])
 		}
+
 		w.settle() // fails on an empty disk, and on a second writer
 		if w.run(shop, Start, unlimited).Action == Done {
 			w.expectFinish()
 			return
 		}
+
 		w.complete(shop, Rollback)
 		w.expectRunning(Home)
 	})
@@ -211,10 +220,12 @@ func TestNamespaceIsDeletedAtHome(t *testing.T) {
 		if w.cloud.get(&batchv1.CronJob{}, shop, "report") == nil {
 			return // TestDisksAreRetainedFirst covers the writes before this point
 		}
+
 		w.disturbed = true
 		for _, o := range w.home.list(shop, CopiedKinds()...) {
 			w.delete(Home, o)
 		}
+
 		w.settle() // fails if data is destroyed
 		w.expectStop(Rollback, "was deleted at home")
 		w.complete(shop, Start)
@@ -296,6 +307,7 @@ func TestTwoNamespaces(t *testing.T) {
 				}
 			}
 		}
+
 		w.complete(order[0], Start)
 		expectReachable()
 		mirror := List[corev1.Service](w.cloud, order[1])[0]
@@ -306,6 +318,7 @@ func TestTwoNamespaces(t *testing.T) {
 		if w.cloud.Find(mirror).GetUID() != mirror.UID || w.cloud.Find(service("private", "vault")) != nil {
 			t.Error("a Service was replaced, or a hidden one has a mirror Service")
 		}
+
 		w.complete(order[1], Rollback)
 		w.expectRollback(before)
 	}
@@ -317,15 +330,18 @@ func TestRollback_Differences(t *testing.T) {
 	if got := Differences(w.facts(shop), w.record(shop)); len(got) > 0 {
 		t.Errorf("an untouched handover has the differences %q", got)
 	}
+
 	w.scale(Cloud, deployment(shop, "web", 0), 5)
 	edit(w, Cloud, Get[corev1.Secret](w.cloud, shop, "password"), func(o *corev1.Secret) {
 		o.Data["key"] = []byte("new")
 		o.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "kubectl-edit"}}
 	})
+
 	want := []string{"secret/password has other data in the cloud", "deployment/web has 5 replicas in the cloud, and had 2 at home"}
 	if diff := cmp.Diff(want, Differences(w.facts(shop), w.record(shop))); diff != "" {
 		t.Error(diff)
 	}
+
 	w.scale(Cloud, db(), 4)
 	w.settle()
 	w.expectStop(Rollback, "the PVC data-db-3 was created in the cloud")
@@ -350,6 +366,7 @@ func TestAutoscaledDeployment(t *testing.T) {
 	if n := replicasOf(w.cloud.Find(deployment(shop, "web", 0))); n != 3 || w.cloud.Find(hpa) == nil {
 		t.Errorf("the cloud has %d replicas, or no HPA", n)
 	}
+
 	w.scale(Cloud, deployment(shop, "web", 0), 6)
 	w.complete(shop, Rollback)
 	if n := replicasOf(w.home.Find(deployment(shop, "web", 0))); n != 6 {
@@ -366,6 +383,7 @@ func TestDependenciesAndUnlink(t *testing.T) {
 	w.expectRollback(before)
 	w.complete(shop, Start)
 	w.expectFinish()
+
 	want := Dependencies{Services: []string{"billing/api", "legacy/erp"}, Networks: []string{"192.0.2.0/24"}, NetworkNamespaces: []string{shop}}
 	if diff := cmp.Diff(want, DependenciesOf(w.facts(shop).Home)); diff != "" {
 		t.Error(diff)
@@ -373,6 +391,7 @@ func TestDependenciesAndUnlink(t *testing.T) {
 	if label := Get[corev1.Namespace](w.home, "", shop).Labels[v1alpha1.LabelOffload]; label != v1alpha1.OffloadServices {
 		t.Errorf("home's namespace has the label %q", label)
 	}
+
 	w.unpeer()
 	for _, line := range w.dump() {
 		if strings.Contains(line, v1alpha1.LabelHandoverFence) {
@@ -382,6 +401,7 @@ func TestDependenciesAndUnlink(t *testing.T) {
 			t.Errorf("left: %s", line)
 		}
 	}
+
 	if w.cloud.Find(service(shop, "web")) == nil || w.cloud.Find(service("legacy", "erp")) != nil {
 		t.Error("the application's Service is gone, or a mirror Service is left")
 	}
@@ -397,6 +417,7 @@ func TestFinish_OpensNothingToOtherProviders(t *testing.T) {
 			t.Errorf("namespace %s has the labels %v", namespace, labels)
 		}
 	}
+
 	if len(List[v1alpha1.Migration](w.home, shop)) != 1 {
 		t.Error("the Migration that keeps shop open to the cloud was deleted")
 	}

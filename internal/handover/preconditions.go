@@ -60,6 +60,7 @@ func (p *planner) refusal(goal Goal) *Step {
 	case phase == Started:
 		return first(p.checkHolds, p.checkNative, p.checkJoined, p.checkNativeMounts, p.checkReady, p.checkChanges)
 	}
+
 	return redirect(Start, "the handover of namespace %s is in the phase %s", p.Namespace, phase)
 }
 
@@ -146,5 +147,6 @@ func (p *planner) checkCopy(w Workload) *Step {
 	case native != nil && !isCopy(native):
 		return stop(remedyAppliedEarly, "%s in the cloud was not created by the handover", w)
 	}
+
 	return p.checkMounts(w, p.nativeOf(w), home)
 }

@@ -144,6 +144,7 @@ func (p *planner) dataDifferences() (out []string) {
 			out = append(out, NameOf(o)+" has other data in the cloud")
 		}
 	}
+
 	for _, o := range p.originals(&corev1.Secret{}, &corev1.ConfigMap{}) {
 		if p.record.Phase == Started && p.Cloud.Find(o) == nil {
 			out = append(out, NameOf(o)+" exists only at home")
@@ -159,6 +160,7 @@ func (p *planner) workloadDifferences() (out []string) {
 		if home == nil || native == nil {
 			continue
 		}
+
 		switch n := replicasOf(native); {
 		case p.isHeld(native) || n == w.Replicas || p.isAutoscaled(Cloud, w):
 		case w.Kind == v1alpha1.WorkloadCronJob:
@@ -166,14 +168,17 @@ func (p *planner) workloadDifferences() (out []string) {
 		default:
 			out = append(out, fmt.Sprintf("%s has %d replicas in the cloud, and had %d at home", w, n, w.Replicas))
 		}
+
 		if !equality.Semantic.DeepEqual(TemplateOf(home).Spec.Containers, TemplateOf(native).Spec.Containers) {
 			out = append(out, w.String()+" has other containers in the cloud")
 		}
+
 		for _, d := range p.disksOf(w) {
 			if len(volumesFor(native, d.PVC)) == 0 {
 				out = append(out, fmt.Sprintf("%s does not mount the PVC %s in the cloud, so the disk lacks what it has written there", w, d.PVC))
 			}
 		}
 	}
+
 	return out
 }

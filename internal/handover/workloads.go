@@ -83,6 +83,7 @@ func replicasOf(o Object) int32 {
 			return 1
 		}
 	}
+
 	return 0
 }
 
@@ -201,6 +202,7 @@ func (p *planner) completeStopped() *Step {
 		if p.to == Home && p.checkMounts(w, target, nil) != nil {
 			return nil
 		}
+
 		return p.move(w)
 	})
 }
@@ -252,11 +254,13 @@ func whyNotReady(pod *corev1.Pod) string {
 	if pod == nil {
 		return " (it does not exist)"
 	}
+
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		if w := c.State.Waiting; w != nil {
 			return fmt.Sprintf(" (%s)", cmp.Or(w.Reason, "waiting"))
 		}
 	}
+
 	if c := podstatus.Condition(pod, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 		return fmt.Sprintf(" (%s)", c.Message)
 	}

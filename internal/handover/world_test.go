@@ -88,12 +88,14 @@ func newWorld(t *testing.T, seed uint64) *world {
 		Status: v1alpha1.PeeringStatus{Tenant: tenants, Tunnel: &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{
 			SampleNodes: []string{"10.3.0.1"}, Ranges: []v1alpha1.NetworkRange{{CIDR: "10.2.0.0/16", Kind: v1alpha1.RangePods},
 				{CIDR: "10.3.0.0/24", Kind: v1alpha1.RangeNodes}, {CIDR: "10.0.0.9/32", Kind: v1alpha1.RangeNodes}}}}}})
+
 	ready := []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 	w.put(Home, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}},
 		Status: corev1.NodeStatus{Conditions: ready}})
 	w.put(Cloud, &v1alpha1.Peering{ObjectMeta: named("", "home"), Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}}, Status: v1alpha1.PeeringStatus{Tenant: tenants}},
 		&corev1.Node{ObjectMeta: named("", "node"), Status: corev1.NodeStatus{Conditions: ready, Allocatable: corev1.ResourceList{
 			corev1.ResourcePods: resource.MustParse("110"), corev1.ResourceCPU: resource.MustParse("4")}}})
+
 	const deletePVC = appsv1.DeletePersistentVolumeClaimRetentionPolicyType
 	w.put(Home,
 		&corev1.Namespace{ObjectMeta: named("", shop)}, &corev1.Namespace{ObjectMeta: named("", "billing")}, &corev1.Namespace{ObjectMeta: named("", "legacy")},
@@ -107,9 +109,11 @@ func newWorld(t *testing.T, seed uint64) *world {
 			PersistentVolumeClaimRetentionPolicy: &appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy{WhenDeleted: deletePVC, WhenScaled: deletePVC},
 			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: named("", "data"),
 				Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: new("local")}}}}})
+
 	for _, name := range []string{"data-db-0", "data-db-1", "data-db-2", "files"} { // db-2 is scaled down
 		w.addDisk(name)
 	}
+
 	w.settle()
 	return w
 }
@@ -123,6 +127,7 @@ func (w *world) addDisk(name string) {
 		Annotations: map[string]string{v1alpha1.AnnotationTwinName: "transfer-" + name}}}
 	proxy.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 	proxy.Spec.ClaimRef = &corev1.ObjectReference{Namespace: shop, Name: name}
+
 	twin := claim(tenant, "transfer-"+name, "disk-"+name)
 	w.put(Home, claim(shop, name, proxy.Name), proxy)
 	w.put(Cloud, twin)
@@ -228,12 +233,14 @@ func (w *world) run(namespace string, goal Goal, writes int) (step Step) {
 		if w.beforeWrite != nil {
 			w.beforeWrite()
 		}
+
 		waited++
 		if step.Action != Wait && w.apply(step) {
 			writes = writes - 1
 			waited = 0
 		}
 	}
+
 	return step
 }
 
@@ -269,6 +276,7 @@ func (w *world) apply(s Step) (ok bool) {
 	default:
 		return false
 	}
+
 	return true
 }
 
@@ -319,6 +327,7 @@ func (w *world) dump() (out []string) {
 			out = append(out, line)
 		}
 	}
+
 	return out
 }
 
@@ -331,6 +340,7 @@ func (w *world) expectRunning(side Side) {
 		for _, pod := range List[corev1.Pod](w.objects(s), shop) {
 			apps = append(apps, fmt.Sprint(pod.Labels["app"], " ", isReady(pod)))
 		}
+
 		if s == side {
 			want = []string{"db true", "db true", "files true", "web true", "web true"}
 		}

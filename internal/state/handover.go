@@ -132,6 +132,7 @@ func HandoverHome(l *Live, namespace string, forCheck bool) *handover.Objects {
 	} else {
 		add[*corev1.Node](s)(l.Nodes())
 	}
+
 	return s.objects
 }
 
@@ -142,6 +143,7 @@ func HandoverCloud(l *Live, namespace string, p *v1alpha1.Peering, r *handover.R
 	add[*storagev1.StorageClass](s)(l.StorageClasses())
 	read[mcs.ServiceImport](s, "ServiceImports", "", listMCS[mcs.ServiceImportList](l, "serviceimports"))
 	add[*corev1.Node](s)(l.Nodes())
+
 	tenant := []string{handover.TenantNamespace(p, namespace)}
 	if r == nil { // without a Record, handover.Check runs next and needs more objects
 		add[*corev1.Pod](s)(l.Pods(metav1.NamespaceAll))
@@ -151,11 +153,13 @@ func HandoverCloud(l *Live, namespace string, p *v1alpha1.Peering, r *handover.R
 			tenant = append(tenant, d.TwinNamespace)
 		}
 	}
+
 	for _, name := range slices.DeleteFunc(tenant, func(name string) bool { return name == "" }) {
 		add[*corev1.Pod](s)(l.Pods(name))
 		add[*corev1.PersistentVolumeClaim](s)(l.PVCs(name))
 		read[corev1.ResourceQuota](s, "the ResourceQuotas", name, l.clients.Kube.CoreV1().ResourceQuotas(name).List)
 	}
+
 	s.readNamespace(namespace)
 	return s.objects
 }
@@ -176,6 +180,7 @@ func (s snapshot) readNamespace(ns string) {
 	read[autoscalingv2.HorizontalPodAutoscaler](s, "the HorizontalPodAutoscalers", ns, kube.AutoscalingV2().HorizontalPodAutoscalers(ns).List)
 	add[*corev1.ServiceAccount](s)(s.ServiceAccounts(ns))
 	add[*corev1.PersistentVolumeClaim](s)(s.PVCs(ns))
+
 	// Workloads are read before pods, so that the pods are at least as recent as an observedGeneration.
 	s.readWorkloads(ns)
 	read[appsv1.DaemonSet](s, "the DaemonSets", ns, apps.DaemonSets(ns).List)

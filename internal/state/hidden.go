@@ -46,6 +46,7 @@ func TargetsOf(all []*v1alpha1.Peering, nodes []*corev1.Node, filter func(policy
 			out = append(out, t)
 		}
 	}
+
 	return out
 }
 
@@ -75,11 +76,13 @@ func HiddenServices(l *Live, targets []Target) *Hidden {
 	if !known {
 		return nil
 	}
+
 	services, servicesKnown := l.Services(metav1.NamespaceAll)
 	// One list of all namespaces also serves the loop below.
 	if _, policiesKnown := grantSet(l, metav1.NamespaceAll); !servicesKnown || !policiesKnown {
 		return nil
 	}
+
 	h := &Hidden{services: map[[2]string]bool{}, reasons: map[string]string{}}
 	for _, ns := range namespaces {
 		set, _ := grantSet(l, ns.Name)
@@ -87,6 +90,7 @@ func HiddenServices(l *Live, targets []Target) *Hidden {
 			h.reasons[ns.Name] = reason
 		}
 	}
+
 	for _, svc := range services {
 		if _, hidden := h.reasons[svc.Namespace]; hidden && !isAPIServerService(svc) {
 			h.services[[2]string{svc.Name, svc.Namespace}] = true
@@ -111,6 +115,7 @@ func hiddenReason(set policy.Set, ns *corev1.Namespace, targets []Target) (reaso
 				"Peering %[2]s to All", ns.Name, t.Peering.Name), true
 		}
 	}
+
 	return "", !set.SharesServices(ns)
 }
 

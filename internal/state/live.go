@@ -89,6 +89,7 @@ func List[T any, L runtime.Object](l *Live, what, namespace string, fetch func(c
 	if namespace != metav1.NamespaceAll {
 		operation += " of namespace " + namespace
 	}
+
 	a, found := l.answers[request{what, metav1.NamespaceAll}]
 	if !found || a.forbidden != nil {
 		a, found = l.answers[request{what, namespace}]
@@ -105,15 +106,18 @@ func List[T any, L runtime.Object](l *Live, what, namespace string, fetch func(c
 			a.notServed = true
 			err = nil
 		}
+
 		l.fail(operation, err)
 		if err == nil {
 			l.answers[request{what, namespace}] = a
 			found = true
 		}
 	}
+
 	if l.required {
 		l.fail(operation, a.forbidden)
 	}
+
 	items, _ = a.byNamespace[namespace].([]*T)
 	return items, found && a.forbidden == nil
 }
@@ -127,6 +131,7 @@ func groupByNamespace[T any](list runtime.Object) (map[string]any, error) {
 		}
 		return nil
 	})
+
 	out := make(map[string]any, len(groups))
 	for namespace, items := range groups {
 		out[namespace] = items

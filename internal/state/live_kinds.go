@@ -27,6 +27,7 @@ func (l *Live) Namespace(name string) (*corev1.Namespace, bool) {
 			return all[i], true
 		}
 	}
+
 	found, known := List[corev1.Namespace](l, "namespace "+name, "", func(ctx context.Context, _ metav1.ListOptions) (*corev1.NamespaceList, error) {
 		// A namespace's users may get it, but not list namespaces.
 		ns, err := l.clients.Kube.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
@@ -41,6 +42,7 @@ func (l *Live) Namespace(name string) (*corev1.Namespace, bool) {
 	if len(found) == 0 {
 		return nil, known
 	}
+
 	return found[0], true
 }
 
@@ -169,14 +171,17 @@ func (l *Live) Disabled(namespace string) (func(kind residency.Kind, name string
 				}
 				return list, json.Unmarshal(data, list)
 			}, metav1.ListOptions{})
+
 		known = known && ok
 		if len(items) > 0 {
 			found[kind] = items
 		}
 	}
+
 	if len(found) == 0 {
 		return nil, known
 	}
+
 	return func(kind residency.Kind, name string) bool {
 		return slices.ContainsFunc(found[kind], func(o *metav1.PartialObjectMetadata) bool { return o.Name == name })
 	}, known

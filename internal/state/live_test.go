@@ -31,6 +31,7 @@ func TestList(t *testing.T) {
 			if row.required {
 				live = live.Required()
 			}
+
 			fetch := func(context.Context, metav1.ListOptions) (*corev1.PodList, error) {
 				requests++
 				return &corev1.PodList{Items: []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}}, {ObjectMeta: metav1.ObjectMeta{Namespace: "blog"}}}}, row.err
@@ -40,6 +41,7 @@ func TestList(t *testing.T) {
 			for _, namespace := range []string{metav1.NamespaceAll, "shop", "shop"} {
 				items, known = List[corev1.Pod](live, "pods", namespace, fetch, metav1.ListOptions{})
 			}
+
 			if got := fmt.Sprintf("%d items, known %t, %d requests, %v", len(items), known, requests, live.Err()); got != row.want {
 				t.Errorf("%s: %s, want %s", name, got, row.want)
 			}

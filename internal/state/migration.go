@@ -32,6 +32,7 @@ func ReadPlacement(l *Live, m *v1alpha1.Migration) Placement {
 	if m.Spec.To.Home {
 		p.Pods, _ = l.Pods(metav1.NamespaceAll)
 	}
+
 	for _, n := range p.Nodes {
 		if peer := m.Spec.To.Peer; peer != "" && n.Labels[v1alpha1.LabelPeer] == peer {
 			pods, _ := l.PodsOn(n.Name)
@@ -56,6 +57,7 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 	in.Quotas = values[corev1.ResourceQuota](l, "the ResourceQuotas", ns, kube.CoreV1().ResourceQuotas(ns).List)
 	in.Services = values[corev1.Service](l, "the Services", ns, kube.CoreV1().Services(ns).List)
 	in.Others, _ = l.Migrations(ns)
+
 	own, _ := l.Pods(ns)
 	in.Pods = slices.Concat(own, slices.DeleteFunc(slices.Clone(p.Pods), func(pod *corev1.Pod) bool { return pod.Namespace == ns }))
 	if m.Spec.Volumes != nil {
@@ -64,10 +66,12 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 	if m.Spec.To.Home || l.err != nil {
 		return in
 	}
+
 	in.ConfigMaps = map[string]map[string]string{}
 	for _, o := range values[corev1.ConfigMap](l, "the ConfigMaps", ns, kube.CoreV1().ConfigMaps(ns).List) {
 		in.ConfigMaps[o.Name] = o.Data
 	}
+
 	accounts, _ := l.ServiceAccounts(ns)
 	in.Secrets = referencedSecrets(l, in)
 	in.ServiceAccounts = Values(accounts)
@@ -79,6 +83,7 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 		in.Hidden = h.Has
 		in.WhyHidden = h.Reason
 	}
+
 	var err error
 	in.Network, err = l.clients.LoadNetwork(l.ctx, ns)
 	if !m.Spec.AllowUnreachable {
@@ -92,21 +97,25 @@ func referencedSecrets(l *Live, in migration.Input) map[string]map[string]string
 	if _, preloaded := l.answers[request{what: whatSecrets}]; preloaded || in.Namespace == nil {
 		return nil
 	}
+
 	out := map[string]map[string]string{}
 	for _, name := range migration.ReferencedSecrets(in) {
 		secret, err := l.clients.Kube.CoreV1().Secrets(in.Namespace.Name).Get(l.ctx, name, metav1.GetOptions{})
 		if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) {
 			continue
 		}
+
 		l.fail("get Secret "+name, err)
 		if err != nil {
 			break
 		}
+
 		out[name] = map[string]string{}
 		for key, value := range secret.Data {
 			out[name][key] = string(value)
 		}
 	}
+
 	return out
 }
 
@@ -118,6 +127,7 @@ func migrationStorage(l *Live, ns string) *migration.Storage {
 	if !pvcsKnown || !pvsKnown || !classesKnown {
 		return nil
 	}
+
 	peerings, _ := l.Peerings()
 	transfers, _ := l.VolumeTransfers()
 	kube := l.clients.Kube

@@ -38,15 +38,18 @@ func PolicySet(r Reader, namespace string) policy.Set {
 	if volumesKnown {
 		set = set.WithVolumes(lister)
 	}
+
 	unknown := policy.Unknown{Policies: !policiesKnown, Volumes: !volumesKnown}
 	peerings, peeringsKnown := r.Peerings()
 	if peeringsKnown && !slices.ContainsFunc(peerings, func(p *v1alpha1.Peering) bool { return p.Spec.Borrow != nil }) {
 		return set.WithUnknown(unknown) // no rule applies to a cluster that borrows from no peer
 	}
+
 	ns, namespaceKnown := r.Namespace(namespace)
 	if ns == nil {
 		ns = &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}
 	}
+
 	disabled, disabledKnown := r.Disabled(namespace)
 	unknown.Residency = !peeringsKnown || !namespaceKnown || !disabledKnown
 	return set.Restrict(ns, peerings, disabled).WithUnknown(unknown)

@@ -20,6 +20,7 @@ func (l *Live) PodTemplates(namespace string) (pods []*corev1.Pod, known bool) {
 	daemonSets, daemonSetsKnown := List[appsv1.DaemonSet](l, "DaemonSets", namespace, apps.DaemonSets(namespace).List, all)
 	cronJobs, cronJobsKnown := List[batchv1.CronJob](l, "CronJobs", namespace, batch.CronJobs(namespace).List, all)
 	jobs, jobsKnown := List[batchv1.Job](l, "Jobs", namespace, batch.Jobs(namespace).List, all)
+
 	add := func(name string, t *corev1.PodTemplateSpec) *corev1.Pod {
 		t = t.DeepCopy()
 		t.Namespace = namespace
@@ -27,9 +28,11 @@ func (l *Live) PodTemplates(namespace string) (pods []*corev1.Pod, known bool) {
 		pods = append(pods, &corev1.Pod{ObjectMeta: t.ObjectMeta, Spec: t.Spec})
 		return pods[len(pods)-1]
 	}
+
 	for _, o := range deployments {
 		add("deployment/"+o.Name, &o.Spec.Template)
 	}
+
 	for _, o := range statefulSets {
 		pod := add("statefulset/"+o.Name, &o.Spec.Template)
 		for _, claim := range o.Spec.VolumeClaimTemplates {
@@ -38,12 +41,15 @@ func (l *Live) PodTemplates(namespace string) (pods []*corev1.Pod, known bool) {
 			}})
 		}
 	}
+
 	for _, o := range daemonSets {
 		add("daemonset/"+o.Name, &o.Spec.Template)
 	}
+
 	for _, o := range cronJobs {
 		add("cronjob/"+o.Name, &o.Spec.JobTemplate.Spec.Template)
 	}
+
 	for _, o := range jobs {
 		owner := metav1.GetControllerOfNoCopy(o)
 		if (owner == nil || owner.Kind != "CronJob") && !slices.ContainsFunc(o.Status.Conditions, func(c batchv1.JobCondition) bool {
@@ -52,6 +58,7 @@ func (l *Live) PodTemplates(namespace string) (pods []*corev1.Pod, known bool) {
 			add("job/"+o.Name, &o.Spec.Template)
 		}
 	}
+
 	appsKnown := deploymentsKnown && statefulSetsKnown && daemonSetsKnown
 	return pods, appsKnown && cronJobsKnown && jobsKnown
 }

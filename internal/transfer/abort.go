@@ -21,6 +21,7 @@ func (p *planner) undo() *Step {
 	if step != nil {
 		return step
 	}
+
 	var orphans []string
 	for _, v := range p.volumes() {
 		v.RetainedVolume = ""
@@ -28,6 +29,7 @@ func (p *planner) undo() *Step {
 			orphans = append(orphans, v.Volume)
 		}
 	}
+
 	if len(orphans) > 0 {
 		p.status.Reason = v1alpha1.ReasonTransferPVCDeleted
 		return p.enter(v1alpha1.TransferAborted, "the data of the deleted PVC is retained in PersistentVolume "+
@@ -54,6 +56,7 @@ func (p *planner) restoreSource(v *volume) *Step {
 	case p.isFenced(v.pv):
 		return patch(v.pv, func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef = claimRef(p.spec.Namespace, v.PVC, v.spec.UID) })
 	}
+
 	return nil
 }
 
@@ -74,6 +77,7 @@ func (p *planner) deleteTarget(v *volume) *Step {
 	if p.spec.Reverts != "" {
 		return nil
 	}
+
 	p.observeTarget(v)
 	pv := v.target
 	if pv != nil {
@@ -85,10 +89,12 @@ func (p *planner) deleteTarget(v *volume) *Step {
 		case pv.Annotations[volumes.AnnotationProvisionedBy] != "" && !pv.CreationTimestamp.Before(&p.transfer.CreationTimestamp):
 			policy = corev1.PersistentVolumeReclaimDelete
 		}
+
 		if isRetainedBy(pv, p.transfer.Name) || (v.target != nil && policy != pv.Spec.PersistentVolumeReclaimPolicy) {
 			return handOver(pv, policy)
 		}
 	}
+
 	if p.isOwn(v.targetPVC) {
 		return removePVC(v.targetPVC)
 	}

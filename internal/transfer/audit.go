@@ -19,19 +19,23 @@ func (p *planner) audit() *Step {
 	case p.status.Audit == v1alpha1.AuditFailed:
 		return wait(v1alpha1.ReasonTransferAuditFailed, auditFailedMessage)
 	}
+
 	p.status.Audit = v1alpha1.AuditRunning
 	waiting := wait(v1alpha1.ReasonTransferAuditing, "the release waits for the audit of the retained disks")
 	if p.transfer.Status.Audit != v1alpha1.AuditRunning {
 		return waiting // AuditRunning is stored first, so that other transfers and admission see it before the audit starts
 	}
+
 	for _, v := range p.volumes() {
 		if isLive(v.retained) && v.sourcePVC == nil && isReservedFor(v.retained, p.spec.Namespace, v.SourcePVC) {
 			return p.createPVCFor(v.retained, v.SourcePVC)
 		}
 	}
+
 	if step := need(p.facts.RunAudit, Step{Kind: RunAudit, Movers: p.moverSpec()}); step != nil {
 		return step
 	}
+
 	result := p.facts.RunAudit.Value
 	if result.Digest == "" {
 		waiting.message += detail(result.Waiting)
@@ -44,6 +48,7 @@ func (p *planner) audit() *Step {
 		p.status.Audit = v1alpha1.AuditFailed
 		return wait(v1alpha1.ReasonTransferAuditFailed, auditFailedMessage)
 	}
+
 	p.status.Audit = v1alpha1.AuditPassed
 	return wait("", "the retained disks match the digest")
 }

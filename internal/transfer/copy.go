@@ -56,6 +56,7 @@ func (p *planner) awaitReadyToStop() *Step {
 	if p.spec.Paused {
 		return waitPaused()
 	}
+
 	return first(p.awaitShortRound, p.awaitOfflineLimit, p.awaitReceiver, func() *Step {
 		if cause := p.sharing(); cause != "" {
 			return wait(v1alpha1.ReasonTransferPVCShared, "%s", cause)

@@ -84,6 +84,7 @@ func TestPlan_KeepsTheLimitForAPodThatRestarts(t *testing.T) {
 	if w.status(name).PodDown {
 		w.fail("a restart lifts maxDowntime")
 	}
+
 	w.run(300)
 	if !w.status(name).PodDown {
 		w.fail("maxDowntime protects a pod that has been down for longer")
@@ -161,6 +162,7 @@ func TestPlan_ObservesBeforeItReliesOnSkipping(t *testing.T) {
 	w.runTo(name, v1alpha1.TransferCopying)
 	transfer := w.transfers.get(name).DeepCopy()
 	transfer.Spec.Paused = false
+
 	for _, row := range []struct {
 		gibibytes, changed int64
 		observed           time.Duration

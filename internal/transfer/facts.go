@@ -123,12 +123,14 @@ func (w *Workload) desiredPods(pvc string) int {
 	if w == nil {
 		return 0
 	}
+
 	for _, prefix := range w.pvcPrefixes {
 		suffix, found := strings.CutPrefix(pvc, prefix)
 		if n, err := strconv.Atoi(suffix); found && err == nil && n >= w.firstOrdinal && n < w.firstOrdinal+w.replicas {
 			return 1
 		}
 	}
+
 	if Mounts(&w.Template.Spec, pvc) {
 		return w.replicas
 	}

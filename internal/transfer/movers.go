@@ -24,10 +24,12 @@ func (p *planner) moverSpec() movers.Spec {
 	if p.facts.Workload != nil {
 		spec.Template = p.facts.Workload.Template
 	}
+
 	for _, v := range p.volumes() {
 		spec.SourcePVCs = append(spec.SourcePVCs, v.SourcePVC)
 		spec.TargetPVCs = append(spec.TargetPVCs, v.TargetPVC)
 	}
+
 	for _, pod := range p.users() {
 		if pod.Spec.NodeName != "" && p.facts.Workload.selects(pod) && !isLive(spec.Pod) {
 			spec.Pod = pod
@@ -46,6 +48,7 @@ func (p *planner) syncMovers() *Step {
 	if !p.copies() {
 		return nil
 	}
+
 	spec := p.moverSpec()
 	spec.Connect = !slices.ContainsFunc(p.volumes(), p.isProtected)
 	spec.Reserve = p.reserves()
@@ -54,6 +57,7 @@ func (p *planner) syncMovers() *Step {
 	if step := need(p.facts.SyncMovers, Step{Kind: SyncMovers, Movers: spec}); step != nil {
 		return step
 	}
+
 	p.limitReservation()
 	switch m := p.facts.SyncMovers.Value; {
 	case m.Refused != "":
@@ -63,6 +67,7 @@ func (p *planner) syncMovers() *Step {
 	case m.Started && p.overwrites():
 		return p.each(p.markOverwritten)()
 	}
+
 	return nil
 }
 

@@ -85,6 +85,7 @@ func Plan(t *v1alpha1.VolumeTransfer, f *Facts) Step {
 	if step.message != "" {
 		p.report(step.reason, step.message)
 	}
+
 	old := &t.Status
 	// What the transfer has learned is recorded before it is acted on.
 	podsChanged := !p.status.StopTime.Equal(old.StopTime) || p.status.PodDown != old.PodDown || !reflect.DeepEqual(p.status.Pods, old.Pods)
@@ -120,6 +121,7 @@ func (p *planner) plan() *Step {
 	if t.DeletionTimestamp == nil && !hasFinalizer(t) {
 		return patch(t, addFinalizer)
 	}
+
 	switch p.status.Phase {
 	case "":
 		return p.start()
@@ -135,6 +137,7 @@ func (p *planner) plan() *Step {
 	case v1alpha1.TransferAborting:
 		return p.undo()
 	}
+
 	return &Step{Kind: Wait} // a phase of a later version
 }
 

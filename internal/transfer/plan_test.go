@@ -92,6 +92,7 @@ func TestPlan_Refuses(t *testing.T) {
 			}}
 			row.change(w, &spec)
 			w.createTransfer("t", spec)
+
 			for step := w.plan(w.transfers.get("t")); step.Kind != Wait; step = w.plan(w.transfers.get("t")) {
 				if _, own := step.Object.(*simTransfer); !own || w.write(step) != nil {
 					w.fail("it does %s %s", step.Kind, step.Object.GetName())
@@ -132,6 +133,7 @@ func TestPlan_RefusesToEraseAnExistingVolume(t *testing.T) {
 	w.runTo(name, v1alpha1.TransferPreparing)
 	target := w.status(name).Volumes[0].TargetPVC
 	w.runUntil("the target PVC exists", func() bool { return w.pvcs.get(target) != nil })
+
 	// An administrator is recovering this volume, and has removed its claimRef.
 	existing := newSimPV("pvc-"+string(w.pvcs.get(target).UID), "recovered", w.pvcs.get(target))
 	existing.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
@@ -139,6 +141,7 @@ func TestPlan_RefusesToEraseAnExistingVolume(t *testing.T) {
 	if err := w.pvs.create(existing); err != nil {
 		t.Fatal(err)
 	}
+
 	w.pvs.update(existing.Name, func(pv *simPV) { pv.CreationTimestamp = metav1.NewTime(w.now.Add(-time.Hour)) })
 	w.runTo(name, v1alpha1.TransferAborted)
 	w.run(20)
@@ -268,6 +271,7 @@ func TestPlan_WaitsForAShortDowntime(t *testing.T) {
 	if !before.Equal(w.status(name).ProgressTime) {
 		t.Error("a round that only repeats counts as progress")
 	}
+
 	w.transfers.update(name, func(t *simTransfer) {
 		t.Spec.MaxDowntime = nil
 		t.Spec.Paused = true
@@ -322,6 +326,7 @@ func TestPlan_HoldsThePodUntilTheTargetIsDetached(t *testing.T) {
 	if !w.isHeld() {
 		w.fail("the pod can take over the attachment of the receiver")
 	}
+
 	w.runUntil("the pod runs although the detach hangs", func() bool {
 		return w.status(name).Phase == v1alpha1.TransferCompleted && w.isServing()
 	})
@@ -347,12 +352,14 @@ func TestPlan_TargetPVC(t *testing.T) {
 		defer w.settle()
 		return w.pvcs.get(w.status(name).Volumes[0].TargetPVC)
 	}
+
 	w.changePVC(func(pvc *simPVC) { pvc.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("3Gi") })
 	there := target(func(s *transferSpec) { s.PVCs[0].StorageClassName = "fast" })
 	if volumes.ClassOf(there) != "spillway" || there.Annotations[v1alpha1.KeyRemoteClass] != "fast" ||
 		there.Spec.Resources.Requests.Storage().String() != "3Gi" {
 		t.Errorf("towards the peer: %v, want 3Gi of the remote class fast", there)
 	}
+
 	w.classes[0].Parameters = map[string]string{v1alpha1.KeyLocalClass: "standard"}
 	defer func() {
 		larger := target(func(s *transferSpec) { s.PVCs[0].Size = new(resource.MustParse("5Gi")) })
@@ -360,6 +367,7 @@ func TestPlan_TargetPVC(t *testing.T) {
 			t.Errorf("the target has %s, want 5Gi", size)
 		}
 	}()
+
 	if back := target(func(s *transferSpec) { s.PVCs[0].StorageClassName = "spillway" }); volumes.ClassOf(back) != "standard" {
 		t.Errorf("towards home: class %s, want the local class of spillway", volumes.ClassOf(back))
 	}

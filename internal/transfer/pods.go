@@ -62,6 +62,7 @@ func (p *planner) sharing() string {
 			return fmt.Sprintf("%d replicas of %s %s share PVC %s, and %s: scale it to one", n, workload.Kind, workload.Name, name, advice)
 		}
 	}
+
 	var live *corev1.Pod
 	for _, pod := range p.users() {
 		switch {
@@ -73,6 +74,7 @@ func (p *planner) sharing() string {
 		case live != nil:
 			return fmt.Sprintf("pods %s and %s both mount the PVCs, and %s", live.Name, pod.Name, advice)
 		}
+
 		live = pod
 		for _, v := range pod.Spec.Volumes {
 			if pvc := v.PersistentVolumeClaim; pvc != nil && pod.Spec.NodeName != "" && !slices.Contains(names, pvc.ClaimName) {
@@ -81,6 +83,7 @@ func (p *planner) sharing() string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -106,6 +109,7 @@ func (p *planner) trackPods() {
 			tracked = append(tracked, t)
 		}
 	}
+
 	for _, pod := range p.users() {
 		if p.isBeforeStop() || pod.Spec.NodeName != "" || p.isTracked(pod.UID) {
 			tracked = append(tracked, v1alpha1.TransferPod{
@@ -127,6 +131,7 @@ func (p *planner) holdPods() *Step {
 	if p.spec.From != "" || !p.isBeforeStop() {
 		return nil
 	}
+
 	for _, pod := range p.facts.Pods {
 		ended := hasStopped(pod) || ptr.Deref(pod.DeletionGracePeriodSeconds, 1) == 0
 		mayRun := !ended && isLive(pod) && pod.Spec.NodeName != ""
@@ -138,6 +143,7 @@ func (p *planner) holdPods() *Step {
 			return patch(pod, addFinalizer)
 		}
 	}
+
 	return nil
 }
 
@@ -148,6 +154,7 @@ func (p *planner) trackReadiness() {
 	if !p.spec.IsWayBack() || (!p.isBeforeStop() && (p.status.StopTime != nil || pod == nil)) {
 		return
 	}
+
 	since := p.status.ProgressTime
 	if pod != nil {
 		since = &pod.CreationTimestamp
@@ -184,6 +191,7 @@ func (p *planner) awaitGonePods() *Step {
 				t.Name, t.Node, time.Duration(t.GracePeriodSeconds)*time.Second+nodeTimeout)
 		}
 	}
+
 	return nil
 }
 
@@ -248,16 +256,19 @@ func (p *planner) proveTwinsStopped() *Step {
 	if p.spec.From == "" || p.facts.Peer.Gone {
 		return nil
 	}
+
 	if step := need(p.facts.ListTwinPods, Step{Kind: ListTwinPods, Peer: p.spec.From}); step != nil {
 		if step.Kind == Wait {
 			step.message = "the twin of the pod may still run" + p.deadPeerAdvice() + "; " + step.message
 		}
 		return step
 	}
+
 	var pvcs []string
 	for i := range p.status.Volumes {
 		pvcs = append(pvcs, p.status.Volumes[i].SourceTwin)
 	}
+
 	for _, twin := range p.facts.ListTwinPods.Value {
 		if Mounts(&twin.Spec, pvcs...) && !hasStopped(twin) && !slices.ContainsFunc(p.facts.Pods, func(pod *corev1.Pod) bool {
 			return p.isMover(pod) && string(pod.UID) == twin.Annotations[v1alpha1.AnnotationOriginUID]

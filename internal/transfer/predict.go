@@ -28,8 +28,10 @@ func (p *planner) awaitShortRound() *Step {
 	if step := p.awaitMovers(); step != nil {
 		return step
 	}
+
 	m := p.facts.SyncMovers.Value.Status
 	predicted, converged := predict(m.Finished)
+
 	// Once the prediction has been too long, rounds that happen to be a little faster are no progress.
 	repeating := p.status.Reason == v1alpha1.ReasonTransferDowntimeTooLong && (predicted == 0 || predicted > p.maxDowntime())
 	p.recordProgress(!converged && !repeating)
@@ -40,6 +42,7 @@ func (p *planner) awaitShortRound() *Step {
 	case !converged || m.Error != "":
 		return wait("", "copying while the pod runs, round %d%s", m.Current.Number, detail(m.Error))
 	}
+
 	skips := m.Finished[len(m.Finished)-1].Skips
 	if skips.Observed < minObservation && predicted+readTime(skips, skips.Bytes-skips.ChangedBytes) > p.maxDowntime() {
 		p.countAsProgress()
@@ -97,6 +100,7 @@ func predict(rounds []mover.Round) (predicted time.Duration, converged bool) {
 	if len(rounds) == 0 {
 		return 0, false
 	}
+
 	last := rounds[len(rounds)-1]
 	predicted = last.Duration + readTime(last.Skips, last.Skips.ChangedBytes)
 	switch {
@@ -109,6 +113,7 @@ func predict(rounds []mover.Round) (predicted time.Duration, converged bool) {
 	case len(rounds) == 1:
 		return 0, false // the first round may have sent all data, so it does not predict the next
 	}
+
 	return predicted, last.Duration >= rounds[len(rounds)-2].Duration/4*3
 }
 
@@ -131,9 +136,11 @@ func (p *planner) recordProgress(needed bool) {
 		now.SkippedBytes = last.Bytes
 		now.ReadsAll = last.Unsupported
 	}
+
 	if left := now.TotalBytes - now.CopiedBytes; left > 0 && now.BytesPerSecond > 0 {
 		now.RemainingSeconds = (left-1)/now.BytesPerSecond + 1
 	}
+
 	advanced := old == nil || old.CopiedBytes != now.CopiedBytes || old.TotalBytes != now.TotalBytes || old.Round != now.Round
 	if needed && advanced {
 		p.status.ProgressTime = p.now()

@@ -16,12 +16,14 @@ func (p *planner) advance() *Step {
 	if step := first(p.checkWanted, p.each(p.checkSource)); step != nil {
 		return step
 	}
+
 	phase := p.status.Phase
 	if phase == v1alpha1.TransferPreparing {
 		if step := first(p.checkOtherTransfers, p.checkReverted); step != nil {
 			return step
 		}
 	}
+
 	p.trackPods()
 	p.trackReadiness()
 	step := first(p.holdPods, p.each(p.checkTarget), p.each(p.retainSource), p.each(p.provideTarget), func() *Step {
@@ -35,11 +37,13 @@ func (p *planner) advance() *Step {
 		case v1alpha1.TransferFencing:
 			return p.fenceVolumes()
 		}
+
 		return p.finalize()
 	})
 	if p.isOverdue() && !step.Kind.IsQuery() && !p.status.Phase.IsCommitted() && p.status.AbortCause == "" {
 		return p.abortOverdue(step)
 	}
+
 	return step
 }
 
@@ -56,6 +60,7 @@ func (p *planner) checkSource(v *volume) *Step {
 		return p.abort(v1alpha1.ReasonTransferSourceChanged, "PersistentVolume %s or %s, or PVC %s, is being deleted",
 			v.Volume, v.RetainedVolume, v.SourcePVC)
 	}
+
 	return nil
 }
 
@@ -110,6 +115,7 @@ func (p *planner) checkTarget(v *volume) *Step {
 			"no provisioner has created PersistentVolume %s %s: name a StorageClass that has one",
 			v.TargetVolume, place(p.spec.To))
 	}
+
 	return nil
 }
 
@@ -126,6 +132,7 @@ func (p *planner) retainSource(v *volume) *Step {
 	if isLive(v.retained) && v.sourcePVC == nil {
 		return p.createPVCFor(v.retained, v.SourcePVC)
 	}
+
 	return nil
 }
 
@@ -162,6 +169,7 @@ func (p *planner) provideTarget(v *volume) *Step {
 				size = *least
 			}
 		}
+
 		pvc := p.newPVC(v.TargetPVC, v.TargetClass, v.pvc.Spec.AccessModes, size)
 		if p.spec.To != "" && v.spec.StorageClassName != "" {
 			pvc.Annotations = map[string]string{v1alpha1.KeyRemoteClass: v.spec.StorageClassName}
@@ -175,6 +183,7 @@ func (p *planner) provideTarget(v *volume) *Step {
 			metav1.SetMetaDataLabel(&pv.ObjectMeta, v1alpha1.LabelVolumeTransfer, p.transfer.Name)
 		})
 	}
+
 	return p.retain(v.target)
 }
 
@@ -196,6 +205,7 @@ func (p *planner) awaitCheck() *Step {
 	if step := p.awaitMovers(); step != nil {
 		return step
 	}
+
 	p.recordProgress(true)
 	switch {
 	case p.facts.SyncMovers.Value.Status.Checked:
@@ -214,6 +224,7 @@ func (p *planner) recordTwin(v *volume) *Step {
 	if p.spec.To == "" {
 		return nil
 	}
+
 	twin, step := p.twinOf(v.target)
 	switch {
 	case step != nil:
@@ -221,6 +232,7 @@ func (p *planner) recordTwin(v *volume) *Step {
 	case twin == nil:
 		return wait("", "waiting for the twin of PVC %s to be bound in peer %s", v.TargetPVC, p.spec.To)
 	}
+
 	v.TargetTwin = twin.Name
 	v.TargetTwinUID = twin.UID
 	return nil

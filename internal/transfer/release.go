@@ -17,6 +17,7 @@ func (p *planner) awaitRelease() *Step {
 			v.RetainedVolume = ""
 		}
 	}
+
 	if !p.spec.Release {
 		if step := first(p.cancelAudit, p.recordFinalStatus); step != nil {
 			return step
@@ -24,6 +25,7 @@ func (p *planner) awaitRelease() *Step {
 		reason, message := p.describeCompleted()
 		return wait(reason, "%s", message)
 	}
+
 	if step := p.awaitOtherTransfers(true); step != nil && step.Kind == Wait {
 		return cmp.Or(p.cancelAudit(), step) // the other transfer may need the retained disks
 	}
@@ -43,6 +45,7 @@ func (p *planner) describeCompleted() (reason, message string) {
 		}
 		retains = retains || v.RetainedVolume != ""
 	}
+
 	if p.status.Audit == v1alpha1.AuditFailed && retains {
 		return v1alpha1.ReasonTransferAuditFailed, auditFailedMessage
 	}
@@ -66,6 +69,7 @@ func (p *planner) release() *Step {
 			return p.enter(v1alpha1.TransferCompleted, "the release is held back")
 		}
 	}
+
 	step := first(
 		func() *Step { return p.awaitOtherTransfers(false) },
 		p.each(p.releaseRetained), p.each(p.releaseCurrent),
@@ -128,6 +132,7 @@ func (p *planner) verifyCurrent(v *volume) *Step {
 		return wait(v1alpha1.ReasonTransferForeignVolume, "the release waits: no transfer has created PersistentVolume %s of PVC %s, "+
 			"so it may lack the data", v.Volume, v.PVC)
 	}
+
 	return first(func() *Step { return p.verifyTwin(v) }, func() *Step { return p.verifyPod(v) })
 }
 
@@ -139,6 +144,7 @@ func (p *planner) verifyDeleted(v *volume) *Step {
 	if !isLive(last) {
 		last = v.retained // the only copy that is left
 	}
+
 	retainedByTransfer := replaced && isLive(last) && isRetain(last) && originalPolicy(last) != corev1.PersistentVolumeReclaimRetain
 	if retainedByTransfer && (leadsTo(last, v.spec.UID) || isReservedFor(last, p.spec.Namespace, v.SourcePVC)) {
 		return wait(v1alpha1.ReasonTransferPVCDeleted, "the release waits: PVC %s was deleted, and the workload no longer has its data: "+
@@ -153,6 +159,7 @@ func (p *planner) verifyTwin(v *volume) *Step {
 	if peerOf(v.pv) == "" {
 		return nil
 	}
+
 	record := v.TransferVolume
 	if name := v.pv.Annotations[v1alpha1.AnnotationTransferredBy]; name != p.transfer.Name {
 		record = nil
@@ -160,6 +167,7 @@ func (p *planner) verifyTwin(v *volume) *Step {
 			record = recordOf(&p.otherTransfer(name).Status, v.PVC)
 		}
 	}
+
 	twin, step := p.twinOf(v.pv)
 	if step == nil && (twin == nil || (record != nil && !hasDiskOf(twin, record.TargetTwinUID))) {
 		return wait(v1alpha1.ReasonTransferTargetLost,
@@ -189,6 +197,7 @@ func (p *planner) verifyNoAlias(v *volume) *Step {
 	if step := need(p.facts.ListVolumes, Step{Kind: ListVolumes}); step != nil {
 		return step
 	}
+
 	for _, pv := range []*corev1.PersistentVolume{v.retained, v.pv} {
 		if !isRetainedBy(pv, p.transfer.Name) || isRemoved(pv) {
 			continue
@@ -200,5 +209,6 @@ func (p *planner) verifyNoAlias(v *volume) *Step {
 			}
 		}
 	}
+
 	return nil
 }

@@ -29,10 +29,12 @@ func (p *planner) recordFinalStatus() *Step {
 		final.Digest = p.status.Digest
 		final.Restricted = p.status.Restricted
 	}
+
 	text, err := json.Marshal(final)
 	if err != nil || p.transfer.Annotations[v1alpha1.AnnotationFinalStatus] == string(text) {
 		return nil
 	}
+
 	return patch(p.transfer, func(t *v1alpha1.VolumeTransfer) {
 		metav1.SetMetaDataAnnotation(&t.ObjectMeta, v1alpha1.AnnotationFinalStatus, string(text))
 	})
@@ -46,6 +48,7 @@ func (p *planner) restore() *Step {
 	if json.Unmarshal([]byte(p.transfer.Annotations[v1alpha1.AnnotationFinalStatus]), &final) != nil || final.Name != p.transfer.Name {
 		return nil
 	}
+
 	status := v1alpha1.VolumeTransferStatus{Volumes: final.Volumes}
 	want := p.transfer.DeepCopy()
 	changed := false
@@ -62,9 +65,11 @@ func (p *planner) restore() *Step {
 			return p.abort(v1alpha1.ReasonTransferSourceChanged, "the transfer had completed before a restore, but PVC %s no longer has "+
 				"the transferred volume: restore that PersistentVolume, and then this VolumeTransfer again", spec.Name)
 		}
+
 		changed = changed || pvc.UID != spec.UID
 		want.Spec.PVCs[i].UID = pvc.UID
 	}
+
 	previous := want.Labels[v1alpha1.LabelMigration]
 	uid := string(p.facts.MigrationUID)
 	switch {
@@ -74,9 +79,11 @@ func (p *planner) restore() *Step {
 		want.Labels[v1alpha1.LabelMigration] = uid
 		changed = true
 	}
+
 	if changed {
 		return &Step{Kind: Patch, Object: want, Old: p.transfer}
 	}
+
 	p.status.CommitTime = final.CommitTime
 	p.status.Volumes = final.Volumes
 	if final.Digest != "" {

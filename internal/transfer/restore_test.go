@@ -24,6 +24,7 @@ func settleRestored(t *testing.T, transfer *v1alpha1.VolumeTransfer, f *Facts) *
 		}
 		transfer = changed
 	}
+
 	t.Fatal("the transfer does not settle")
 	return nil
 }

@@ -107,6 +107,7 @@ func (s store[T]) apply(kind Kind, o T, finalizers ...string) error {
 	if kind == Create {
 		return s.create(o, finalizers...)
 	}
+
 	switch stored, exists := s.objects[o.GetName()]; {
 	case !exists || stored.GetResourceVersion() != o.GetResourceVersion():
 		return errRejected
@@ -117,6 +118,7 @@ func (s store[T]) apply(kind Kind, o T, finalizers ...string) error {
 	default:
 		s.put(o.DeepCopyObject().(T))
 	}
+
 	return nil
 }
 
@@ -148,6 +150,7 @@ func (w *world) write(step Step) error {
 		}
 		return err
 	}
+
 	return nil
 }
 
@@ -171,14 +174,17 @@ func (w *world) plan(t *simTransfer) Step {
 			f.PVCs[name] = pvc
 		}
 	}
+
 	w.interleave()
 	for _, name := range VolumeNames(t, f.PVCs) {
 		f.Volumes[name] = w.pvs.get(name)
 	}
+
 	w.interleave()
 	f.Pods = w.pods.list()
 	f.Nodes = map[string]*corev1.Node{homeNode: w.node()}
 	f.Workload = w.workload
+
 	for range 10 {
 		step := Plan(t, f)
 		w.interleave()
@@ -187,6 +193,7 @@ func (w *world) plan(t *simTransfer) Step {
 		}
 		w.answer(t, step, f)
 	}
+
 	w.fail("Plan keeps asking for facts")
 	return Step{}
 }
@@ -196,6 +203,7 @@ func (w *world) answer(t *simTransfer, query Step, f *Facts) {
 	if w.isSilent(peerNode) {
 		peerErr = errors.New("timeout")
 	}
+
 	switch query.Kind {
 	case SyncMovers:
 		f.SyncMovers = ResultOf(w.syncMovers(t, query.Movers), nil)

@@ -94,6 +94,7 @@ func (w *world) inject(kind faultKind) bool {
 	if t == nil {
 		return false
 	}
+
 	pv := w.pvs.get(w.volumes[0].pv)
 	switch kind {
 	case podForceDeleted, podLostWithNode, podDeleted:
@@ -127,6 +128,7 @@ func (w *world) inject(kind faultKind) bool {
 			w.requestRelease(t.Name)
 		}
 	}
+
 	return true
 }
 
@@ -158,9 +160,11 @@ func (w *world) disturbPod(t *simTransfer, kind faultKind) bool {
 			w.faults[outage] = &fault{start: w.now, end: w.now.Add(150 * time.Second)}
 			w.pending = slices.DeleteFunc(slices.Clone(w.pending), func(f *fault) bool { return f.kind == outage })
 		}
+
 		w.pods.delete(pod.Name, 0)
 		return true
 	}
+
 	return false
 }
 
@@ -174,16 +178,19 @@ func (w *world) deleteUserData(namespace bool) {
 			v.expendable = v.expendable || undoing || (pv != nil && !isRetain(pv)) || w.released[w.latest]
 		}
 	}
+
 	for _, pvc := range w.pvcs.list() {
 		if namespace || pvc.UID == w.volumes[0].uid {
 			w.pvcs.delete(pvc.Name, 0)
 		}
 	}
+
 	for _, pod := range w.pods.list() {
 		if namespace || !isMoverPod(pod) {
 			w.deletePod(pod)
 		}
 	}
+
 	if namespace {
 		w.namespaceDeleted = true
 		w.workload = nil
@@ -208,10 +215,12 @@ func (w *world) damageTarget(t *simTransfer, kind faultKind) bool {
 		w.pvcs.delete(name, 0)
 		return w.pvcs.get(name) != nil
 	}
+
 	d := w.disks[v.TargetTwin]
 	if d == nil || t.Spec.Reverts != "" || (t.Status.Phase != v1alpha1.TransferCopying && t.Status.Phase != v1alpha1.TransferStopping) {
 		return false
 	}
+
 	w.disks[d.name] = &disk{name: d.name, inPeer: true, twinUID: "other"} // the receiver keeps the old one
 	return true
 }
@@ -233,6 +242,7 @@ func (w *world) administer() {
 				w.pvs.update(pv.Name, func(pv *simPV) { pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete })
 			}
 		}
+
 		for _, v := range t.Status.Volumes {
 			if w.cleaningUp && v.RetainedVolume != "" && strings.Contains(t.Status.Message, "bind PersistentVolume "+v.RetainedVolume) {
 				w.pvs.update(v.RetainedVolume, func(pv *simPV) { pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete })
@@ -247,17 +257,20 @@ func (w *world) unpeer() {
 	w.peer = Peer{Gone: true, Refusal: "unpeered"}
 	w.resyncs = true
 	w.containers = slices.DeleteFunc(w.containers, func(c *container) bool { return c.pod.Spec.NodeName == peerNode })
+
 	for _, pod := range w.pods.list() {
 		if pod.Spec.NodeName == peerNode {
 			w.pods.delete(pod.Name, 0)
 		}
 	}
+
 	for _, pv := range w.pvs.list() {
 		if peerOf(pv) != "" {
 			w.pvs.removeFinalizer(pv, v1alpha1.FinalizerVolume)
 			w.pvs.delete(pv.Name, 0)
 		}
 	}
+
 	for _, d := range sortedValues(w.disks) {
 		if d.inPeer {
 			delete(w.disks, d.name)

@@ -62,12 +62,14 @@ func (w *world) runWorkload() {
 		slices.ContainsFunc(w.workloadPods(), func(pod *corev1.Pod) bool { return !w.deployment || isLive(pod) }) {
 		return
 	}
+
 	name := "db-0"
 	if w.deployment {
 		name = fmt.Sprint("db-", w.version)
 	} else {
 		w.createPVCs()
 	}
+
 	pod := newSimPod(name, w.workload.Template.Labels, w.pvcNames)
 	if w.isHeld() && !w.isActive(webhookDown) {
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
@@ -103,12 +105,14 @@ func (w *world) chooseNode(pod *corev1.Pod) (node string) {
 				metav1.SetMetaDataAnnotation(&pvc.ObjectMeta, volumes.AnnotationSelectedNode, "any")
 			})
 		}
+
 		pv := w.pvs.get(pvc.Spec.VolumeName)
 		if pv == nil || pvc.Status.Phase != corev1.ClaimBound || (node != "" && node != nodeOf(pv)) || w.isSilent(nodeOf(pv)) {
 			return ""
 		}
 		node = nodeOf(pv)
 	}
+
 	return node
 }
 
@@ -132,8 +136,10 @@ func (w *world) runKubelets() {
 		case c.killAt.IsZero():
 			c.killAt = w.now.Add(simGraceSeconds * time.Second)
 		}
+
 		return w.now.After(c.killAt)
 	})
+
 	for _, pod := range w.pods.list() {
 		switch {
 		case pod.Spec.NodeName == "" || w.isSilent(pod.Spec.NodeName) || w.containerOf(pod) != nil:
@@ -156,17 +162,21 @@ func (w *world) startPod(pod *corev1.Pod) {
 		if pvc == nil || pvc.Status.Phase != corev1.ClaimBound {
 			return
 		}
+
 		pv := w.pvs.get(pvc.Spec.VolumeName)
 		if !leadsTo(pv, pvc.UID) || nodeOf(pv) != pod.Spec.NodeName || w.diskOf(pv) == nil ||
 			(pvc.Spec.AccessModes[0] == corev1.ReadWriteOncePod && w.isMounted(w.diskOf(pv))) {
 			return
 		}
+
 		c.disks = append(c.disks, w.diskOf(pv))
 		pvs = append(pvs, pv)
 	}
+
 	if !isMoverPod(pod) && pod.Spec.NodeName == peerNode && w.isActive(twinRefused) {
 		return
 	}
+
 	for i, d := range c.disks {
 		if w.offline && strings.HasSuffix(pod.Name, "-sender") && w.isMounted(d) && w.transfers.get(w.latest).Status.StopTime == nil {
 			w.fail("the sender mounts disk %s beside the pod", d.name)
@@ -179,6 +189,7 @@ func (w *world) startPod(pod *corev1.Pod) {
 			w.pvs.update(d.attachedAs, func(pv *simPV) { pv.Finalizers = append(pv.Finalizers, finalizerAttacher) })
 		}
 	}
+
 	w.containers = append(w.containers, c)
 	w.pods.update(pod.Name, func(pod *corev1.Pod) {
 		pod.Status = corev1.PodStatus{
@@ -200,6 +211,7 @@ func (w *world) node() *corev1.Node {
 			ready.LastTransitionTime = metav1.NewTime(outage.end)
 		}
 	}
+
 	return &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{ready}}}
 }
 
@@ -208,14 +220,17 @@ func (w *world) twinPods() (twins []*corev1.Pod) {
 		if c.pod.Spec.NodeName != peerNode {
 			continue
 		}
+
 		var pvcs []string
 		for _, d := range c.disks {
 			pvcs = append(pvcs, d.name)
 		}
+
 		twin := newSimPod(c.pod.Name, nil, pvcs)
 		twin.Annotations = map[string]string{v1alpha1.AnnotationOriginUID: string(c.pod.UID)}
 		twins = append(twins, twin)
 	}
+
 	return twins
 }
 
@@ -302,10 +317,12 @@ func (w *world) runMovers() {
 		if w.sessions[t.UID] == nil {
 			w.sessions[t.UID] = &session{}
 		}
+
 		s := w.sessions[t.UID]
 		if t.Spec.FinalCopy == v1alpha1.FinalCopyChanged {
 			s.status.Current.Skips.Bytes = 1
 		}
+
 		s.status.Connected = s.connect && !w.isSilent(peerNode)
 		s.status.Checked = s.connect
 		s.status.Fatal = w.isActive(targetFull)
@@ -324,13 +341,16 @@ func (w *world) runRound(s *session, source, target []*disk) {
 		}
 		return
 	}
+
 	if round.Nonce != "" && w.isActive(finalRoundHangs) {
 		return
 	}
+
 	for i, d := range target {
 		d.writes = s.read[i]
 		d.torn = false
 	}
+
 	if round.Nonce == "" {
 		s.status.Finished = []mover.Round{{Duration: time.Second}}
 	} else {

@@ -47,6 +47,7 @@ func (w *world) syncVolumes() {
 				phase = corev1.VolumeBound
 			}
 		}
+
 		switch {
 		case !isLive(pv) && pv.Status.Phase != corev1.VolumeBound && w.chance(50):
 			w.pvs.removeFinalizer(pv, finalizerPVProtection)
@@ -66,13 +67,16 @@ func (w *world) syncPVCs() {
 			w.pvcs.removeFinalizer(pvc, finalizerPVCProtection)
 			continue
 		}
+
 		if pvc.Status.Phase != "" && w.synced[pvc.UID] == pvc.ResourceVersion && !w.resyncs {
 			continue
 		}
+
 		pv := w.pvs.get(pvc.Spec.VolumeName)
 		if pvc.Spec.VolumeName == "" {
 			pv = w.pvs.get("pvc-" + string(pvc.UID))
 		}
+
 		switch {
 		case leadsTo(pv, pvc.UID) || (pvc.Status.Phase == "" && leadsTo(pv, "") && isReservedFor(pv, simNamespace, pvc.Name)):
 			w.bind(pv, pvc)
@@ -90,6 +94,7 @@ func (w *world) bind(pv *simPV, pvc *simPVC) {
 			pv.Status.Phase = corev1.VolumeBound
 		})
 	}
+
 	if pvc.Status.Phase != corev1.ClaimBound {
 		w.pvcs.update(pvc.Name, func(pvc *simPVC) {
 			pvc.Spec.VolumeName = pv.Name
@@ -105,6 +110,7 @@ func (w *world) provision() {
 		if !isLive(pvc) || pvc.Spec.VolumeName != "" || pvc.Annotations[volumes.AnnotationSelectedNode] == "" || w.pvs.get(name) != nil {
 			continue
 		}
+
 		pv := newSimPV(name, name, pvc)
 		if ptr.Deref(pvc.Spec.StorageClassName, "") == "spillway" {
 			pv.Labels = map[string]string{v1alpha1.LabelPeer: simPeer}

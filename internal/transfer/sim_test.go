@@ -53,6 +53,7 @@ func TestSimulation_Crashes(t *testing.T) {
 						w.fail("transfer %d is %s", i, status.Phase)
 					}
 				}
+
 				w.cleanUp()
 				reached = w.writes >= w.crash.at || !w.skips // that shape needs the most writes
 			}
@@ -70,6 +71,7 @@ func TestSimulation_Aborts(t *testing.T) {
 				for _, method := range c[:len(c)-1] {
 					w.move(method)
 				}
+
 				w.pending = []*fault{{kind: abortRequested, afterWrites: w.writes + n/4}}
 				w.crash = crash{at: w.writes + n/4 + 1 + w.rng.IntN(16), applied: w.chance(50)}
 				aborted = w.status(w.move(c[len(c)-1])).Phase == v1alpha1.TransferAborted || !w.twoPVCs
@@ -109,16 +111,19 @@ func TestSimulation_Unused(t *testing.T) {
 		accept := w.writes + n/6
 		name := w.begin(ifUnused)
 		w.crash = crash{at: w.writes + w.rng.IntN(25), applied: w.chance(50)}
+
 		w.runUntil("the way back ends", func() bool {
 			if w.writes >= accept {
 				delete(w.faults, twinRefused)
 			}
 			return !w.status(name).Phase.IsInProgress()
 		})
+
 		outcomes[w.status(name).Phase]++
 		delete(w.faults, twinRefused)
 		w.cleanUp()
 	}
+
 	if outcomes[v1alpha1.TransferCompleted] == 0 || outcomes[v1alpha1.TransferAborted] == 0 {
 		t.Errorf("the outcomes are %v, want both", outcomes)
 	}
@@ -154,6 +159,7 @@ func (w *world) planFaults(kinds ...faultKind) {
 		w.pending = []*fault{{kind: webhookDown, duration: time.Hour}}
 		planned[webhookDown] = true
 	}
+
 	for _, kind := range kinds[:1+w.rng.IntN(len(kinds))] {
 		if !planned[kind] {
 			duration := []time.Duration{3 * time.Second, 20 * time.Second, 400 * time.Second}[w.rng.IntN(3)]
@@ -177,6 +183,7 @@ func TestSimulation_DeadPeer(t *testing.T) {
 					return w.faults[peerDies] != nil || (!w.status(name).Phase.IsInProgress() && w.isServing())
 				})
 			}
+
 			w.pending = nil
 			w.faults[peerDies] = &fault{end: w.now.Add(24 * time.Hour)}
 			w.run(20)
@@ -187,6 +194,7 @@ func TestSimulation_DeadPeer(t *testing.T) {
 					w.fail("DiscardWrites does not wait for a silent peer")
 				}
 			}
+
 			w.unpeer()
 			w.runUntil("the transfer ends", func() bool { return !w.status(w.latest).Phase.IsInProgress() })
 			if w.volumes[0].current.inPeer {

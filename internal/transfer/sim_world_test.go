@@ -100,6 +100,7 @@ func newWorld(t *testing.T, seed uint64, s shape) *world {
 			{ObjectMeta: metav1.ObjectMeta{Name: "standard"}},
 		},
 	}
+
 	w.transfers = newStore[*simTransfer](w)
 	w.pvs = newStore[*simPV](w)
 	w.pvcs = newStore[*simPVC](w)
@@ -107,6 +108,7 @@ func newWorld(t *testing.T, seed uint64, s shape) *world {
 	if s.twoPVCs {
 		w.pvcNames = append(w.pvcNames, "wal-db-0")
 	}
+
 	w.scale(1)
 	w.createPVCs()
 	w.runUntil("the pod runs", w.isServing)
@@ -117,6 +119,7 @@ func newWorld(t *testing.T, seed uint64, s shape) *world {
 		w.lineage[d] = true
 		w.volumes = append(w.volumes, &userVolume{uid: pvc.UID, pv: pvc.Spec.VolumeName, current: d, acknowledged: 1})
 	}
+
 	if s.scaledDown {
 		w.scale(0)
 		w.runUntil("the pod is gone", func() bool { return len(w.pods.objects) == 0 })
@@ -132,11 +135,13 @@ func (w *world) scale(replicas int32) {
 		Replicas: &replicas, Selector: selector, Template: template,
 		VolumeClaimTemplates: []simPVC{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}, {ObjectMeta: metav1.ObjectMeta{Name: "wal"}}},
 	}}
+
 	w.workload = FromStatefulSet(set)
 	if w.deployment {
 		template.Spec = newSimPod("", nil, w.pvcNames).Spec
 		w.workload = FromDeployment(&appsv1.Deployment{Spec: appsv1.DeploymentSpec{Replicas: &replicas, Selector: selector, Template: template}})
 	}
+
 	for _, pod := range w.workloadPods() {
 		if replicas == 0 {
 			w.deletePod(pod)
@@ -192,6 +197,7 @@ func (w *world) tick() {
 			w.checkInvariants()
 		}
 	}
+
 	for _, t := range w.transfers.list() {
 		w.injectFaults()
 		if !w.now.Before(w.downUntil) && w.transfers.get(t.Name) != nil {
@@ -208,6 +214,7 @@ func (w *world) reconcile(t *simTransfer) {
 	if step.Kind == Wait {
 		return
 	}
+
 	w.writes++
 	if w.writes == w.crash.at {
 		w.logf("CRASH")
@@ -216,6 +223,7 @@ func (w *world) reconcile(t *simTransfer) {
 			return
 		}
 	}
+
 	if err := w.write(step); err != nil {
 		return
 	}
@@ -266,10 +274,12 @@ func (w *world) checkInvariants() {
 		if d.writes != v.acknowledged || d.torn {
 			w.fail("the current disk %+v lacks some of %d writes", *d, v.acknowledged)
 		}
+
 		if !lost && (w.disks[d.name] != d || len(w.namesOf(d)) == 0) {
 			w.fail("the current disk %s is deleted, or has no PersistentVolume", d.name)
 		}
 	}
+
 	for _, pv := range w.pvs.objects {
 		if d := w.diskOf(pv); d != nil && !isRetain(pv) && len(w.namesOf(d)) > 1 {
 			w.fail("%s has the policy Delete, and disk %s has another name", pv.Name, d.name)
@@ -304,14 +314,17 @@ func (w *world) checkTransition(before, after *simTransfer) {
 	if was || !is {
 		return
 	}
+
 	for i, v := range w.volumes {
 		if slices.ContainsFunc(w.containers, func(c *container) bool { return !isMoverPod(c.pod) && c.disks[i] == v.current }) {
 			w.fail("%s commits while a pod runs on the source", after.Name)
 		}
+
 		target := w.diskOf(w.pvs.get(after.Status.Volumes[i].TargetVolume))
 		if target == nil {
 			w.fail("%s commits to a disk that is gone", after.Name)
 		}
+
 		w.retainedBy[v.current] = after.Name
 		w.retainedBy[target] = ""
 		v.current = target
@@ -349,9 +362,11 @@ func (w *world) begin(method v1alpha1.TransferMethod, changes ...func(*v1alpha1.
 		spec.From = simPeer
 		spec.To = ""
 	}
+
 	for i, v := range w.volumes {
 		spec.PVCs = append(spec.PVCs, v1alpha1.TransferPVC{Name: w.pvcNames[i], UID: v.uid})
 	}
+
 	var last *metav1.Time
 	for _, t := range w.transfers.list() {
 		if at := t.Status.CommitTime; method != v1alpha1.TransferCopy && at != nil && (last == nil || last.Before(at)) {
@@ -359,12 +374,15 @@ func (w *world) begin(method v1alpha1.TransferMethod, changes ...func(*v1alpha1.
 			last = at
 		}
 	}
+
 	if method != v1alpha1.TransferCopy && spec.Reverts == "" {
 		spec.Reverts = "released"
 	}
+
 	for _, change := range changes {
 		change(&spec)
 	}
+
 	w.latest = fmt.Sprint("t", w.version)
 	w.createTransfer(w.latest, spec)
 	return w.latest
@@ -412,21 +430,25 @@ func (w *world) cleanUp() {
 	if w.volumes[0].deleted && w.workload != nil && w.twoPVCs {
 		w.deleteUserData(true) // the pod cannot run with the one PVC that is left
 	}
+
 	for _, t := range transfers {
 		w.requestRelease(t.Name)
 		w.run(w.rng.IntN(12))
 	}
+
 	w.runUntil("all transfers are released or aborted", func() bool {
 		return !slices.ContainsFunc(w.transfers.list(), func(t *simTransfer) bool {
 			return t.Status.Phase != v1alpha1.TransferAborted || hasFinalizer(t)
 		})
 	})
+
 	w.pending = nil
 	delete(w.disks, foreignDisk)
 	if !w.volumes[0].deleted {
 		w.settle()
 		w.checkNoTrace()
 	}
+
 	w.deleteUserData(true)
 	for _, v := range w.volumes {
 		v.expendable = true
@@ -445,6 +467,7 @@ func (w *world) checkNoTrace() {
 			w.fail("PVC %s is left: %v", pvc.Name, pvc.Annotations)
 		}
 	}
+
 	for _, pv := range slices.DeleteFunc(w.pvs.list(), isRemoved) {
 		if shouldReclaim(pv) {
 			continue // provisioned too late for an abort to see it

@@ -17,6 +17,7 @@ func (p *planner) start() *Step {
 	if step := first(p.restore, p.checkWanted, p.checkOtherTransfers, p.checkReverted); step != nil {
 		return step
 	}
+
 	var records []v1alpha1.TransferVolume
 	for i, spec := range p.spec.PVCs {
 		pvc := p.pvc(spec)
@@ -24,6 +25,7 @@ func (p *planner) start() *Step {
 		if cause := cmp.Or(volumes.UntransferablePVC(pvc), p.checkVolume(pvc, pv)); cause != "" {
 			return p.abort(v1alpha1.ReasonTransferUnsupported, "PVC %s cannot be transferred: %s", pvc.Name, cause)
 		}
+
 		record := p.newRecord(i, pvc, pv)
 		if step := p.recordTarget(&record, spec, pv); step != nil {
 			return step
@@ -33,9 +35,11 @@ func (p *planner) start() *Step {
 		}
 		records = append(records, record)
 	}
+
 	if cause := p.sharing(); cause != "" {
 		return p.abort(v1alpha1.ReasonTransferPVCShared, "%s", cause)
 	}
+
 	p.status.Volumes = records
 	p.status.PodDown = p.spec.IsWayBack() && !slices.ContainsFunc(p.users(), isReady)
 	return p.enter(v1alpha1.TransferPreparing, "preparing the volumes")
@@ -58,11 +62,13 @@ func (p *planner) checkWanted() *Step {
 		return p.abort(v1alpha1.ReasonTransferPeerRefused, "peer %s has been unpeered, so nothing can be copied from it: "+
 			"to return to the retained disks without its writes, run spillway migrate rollback --discard-writes", p.spec.From)
 	}
+
 	for _, spec := range p.spec.PVCs {
 		if !isLive(p.pvc(spec)) {
 			return p.abort(v1alpha1.ReasonTransferPVCDeleted, "PVC %s was deleted", spec.Name)
 		}
 	}
+
 	if p.facts.Workload == nil && p.copies() {
 		return p.abort(v1alpha1.ReasonTransferUnsupported, "%s %s does not exist", p.spec.Workload.Kind, p.spec.Workload.Name)
 	}
@@ -96,6 +102,7 @@ func (p *planner) checkOtherTransfers() *Step {
 	if step := p.needTransfers(); step != nil {
 		return step
 	}
+
 	for _, other := range p.otherTransfers() {
 		phase := other.Status.Phase
 		ending := phase == v1alpha1.TransferSwitching || phase == v1alpha1.TransferAborting
@@ -111,6 +118,7 @@ func (p *planner) checkOtherTransfers() *Step {
 				other.Name)
 		}
 	}
+
 	return nil
 }
 
@@ -127,6 +135,7 @@ func (p *planner) checkReverted() *Step {
 	if p.spec.Reverts == "" {
 		return nil
 	}
+
 	var cause string
 	switch reverted := p.otherTransfer(p.spec.Reverts); {
 	case reverted == nil:
@@ -138,6 +147,7 @@ func (p *planner) checkReverted() *Step {
 	default:
 		return nil
 	}
+
 	return p.abort(v1alpha1.ReasonTransferNotRevertible, "VolumeTransfer %s %s: use the method Copy", p.spec.Reverts, cause)
 }
 
@@ -149,6 +159,7 @@ func (p *planner) checkVolume(pvc *corev1.PersistentVolumeClaim, pv *corev1.Pers
 	if !leadsTo(pv, pvc.UID) || (p.copies() && (!isLive(pv) || pvc.Status.Phase != corev1.ClaimBound)) {
 		return "it is not bound, or its volume is being deleted"
 	}
+
 	switch peer := peerOf(pv); {
 	case peer != p.spec.From:
 		return fmt.Sprintf("its volume is %s, not %s: correct spec.from", place(peer), place(p.spec.From))
@@ -178,6 +189,7 @@ func (p *planner) newRecord(index int, pvc *corev1.PersistentVolumeClaim, pv *co
 	if pv == nil {
 		return record
 	}
+
 	record.VolumeUID = pv.UID
 	record.ReclaimPolicy = originalPolicy(pv)
 	record.Capacity = pv.Spec.Capacity[corev1.ResourceStorage]
@@ -195,6 +207,7 @@ func (p *planner) recordDriver(record *v1alpha1.TransferVolume, pv *corev1.Persi
 	if !p.copies() {
 		return nil
 	}
+
 	driver := volumes.DriverOf(pv)
 	if p.spec.From != "" {
 		twin, step := p.twinOf(pv)
@@ -203,6 +216,7 @@ func (p *planner) recordDriver(record *v1alpha1.TransferVolume, pv *corev1.Persi
 		}
 		driver = twin.Annotations[volumes.AnnotationProvisioner]
 	}
+
 	record.Offline = volumes.MountsOnce(driver)
 	return nil
 }
@@ -218,6 +232,7 @@ func (p *planner) recordTarget(record *v1alpha1.TransferVolume, spec v1alpha1.Tr
 		record.TargetClass = class.Name
 		return nil
 	}
+
 	reverted := recordOf(&p.otherTransfer(p.spec.Reverts).Status, spec.Name)
 	switch {
 	case reverted == nil || reverted.RetainedVolume == "" || reverted.Volume != record.Volume:
@@ -230,6 +245,7 @@ func (p *planner) recordTarget(record *v1alpha1.TransferVolume, spec v1alpha1.Tr
 		return p.abort(v1alpha1.ReasonTransferNotRevertible, "PVC %s has moved again since VolumeTransfer %s: revert the latest transfer",
 			spec.Name, p.spec.Reverts)
 	}
+
 	record.TargetPVC = reverted.SourcePVC
 	record.TargetVolume = reverted.RetainedVolume
 	return nil
@@ -244,15 +260,18 @@ func (p *planner) targetClass(spec v1alpha1.TransferPVC) *storagev1.StorageClass
 		}
 		return nil
 	}
+
 	isOurs := func(c *storagev1.StorageClass) bool { return c.Provisioner == v1alpha1.VolumeProvisioner }
 	if p.spec.To != "" {
 		return cmp.Or(find(func(c *storagev1.StorageClass) bool { return isOurs(c) && c.Name == v1alpha1.VolumeClass }), find(isOurs))
 	}
+
 	name := cmp.Or(spec.StorageClassName, volumes.ClassOf(p.pvc(spec)))
 	class := find(func(c *storagev1.StorageClass) bool { return c.Name == name })
 	if class == nil || !isOurs(class) {
 		return class
 	}
+
 	local := class.Parameters[v1alpha1.KeyLocalClass]
 	return find(func(c *storagev1.StorageClass) bool {
 		return !isOurs(c) && (c.Name == local || (local == "" && c.Annotations[volumes.AnnotationDefaultClass] == "true"))

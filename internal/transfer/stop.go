@@ -17,6 +17,7 @@ func (p *planner) stop() *Step {
 	if step := p.each(p.hold)(); step != nil {
 		return step
 	}
+
 	users := p.users()
 	terminating := slices.IndexFunc(users, func(pod *corev1.Pod) bool { return !isLive(pod) })
 	if p.status.StopTime == nil {
@@ -25,9 +26,11 @@ func (p *planner) stop() *Step {
 		}
 		p.status.StopTime = p.now()
 	}
+
 	if terminating >= 0 {
 		return p.awaitPod(users[terminating])
 	}
+
 	p.status.FenceTime = new(metav1.NewMicroTime(p.facts.Now))
 	return p.enter(v1alpha1.TransferFencing, "unbinding the PVCs")
 }
@@ -54,9 +57,11 @@ func (p *planner) finalize() *Step {
 	case doubt != nil:
 		return p.enter(v1alpha1.TransferFencing, "verifying again that no pod uses the PVCs")
 	}
+
 	if step := p.syncMovers(); step != nil {
 		return step
 	}
+
 	m := p.facts.SyncMovers.Value.Status
 	switch {
 	case m == nil:
@@ -64,6 +69,7 @@ func (p *planner) finalize() *Step {
 	case m.Current.Nonce != p.status.Nonce:
 		return &Step{Kind: StartFinalRound, Object: p.transfer}
 	}
+
 	p.recordProgress(true)
 	switch {
 	case m.Current.IsVerified(p.status.Nonce):
@@ -79,6 +85,7 @@ func (p *planner) commit(m *mover.Status) *Step {
 	if step := p.each(p.checkTwin)(); step != nil {
 		return step
 	}
+
 	p.status.Digest = m.Current.SourceDigest
 	p.status.Restricted = m.Restricted
 	p.status.CommitTime = p.now()
@@ -113,6 +120,7 @@ func (p *planner) isOverdue() bool {
 	case p.status.Phase != v1alpha1.TransferStopping:
 		return false
 	}
+
 	var grace int64
 	for _, pod := range p.status.Pods {
 		grace = max(grace, pod.GracePeriodSeconds)

@@ -35,6 +35,7 @@ func (p *planner) switchVolumes() *Step {
 	if step != nil {
 		return step
 	}
+
 	step = p.enter(v1alpha1.TransferCompleted, "")
 	step.reason, step.message = p.describeCompleted()
 	return step
@@ -61,6 +62,7 @@ func (p *planner) keptMovers() []mover.Role {
 	}):
 		return []mover.Role{mover.Holder}
 	}
+
 	return nil
 }
 
@@ -108,6 +110,7 @@ func (p *planner) removeSource(v *volume) *Step {
 	case !v.hasSource():
 		return p.awaitForeignVolume(v)
 	}
+
 	return first(func() *Step { return p.retain(v.pv) }, func() *Step { return p.fence(v) }, func() *Step {
 		if isLive(v.pv) {
 			return &Step{Kind: Delete, Object: v.pv}
@@ -124,6 +127,7 @@ func (p *planner) awaitDetach(pv *corev1.PersistentVolume) *Step {
 	if !p.facts.ListAttachments.Done {
 		return &Step{Kind: ListAttachments}
 	}
+
 	node := "its node"
 	cause := "check that the driver's controller and the node's kubelet run"
 	for _, a := range p.facts.ListAttachments.Value {
@@ -135,6 +139,7 @@ func (p *planner) awaitDetach(pv *corev1.PersistentVolume) *Step {
 			cause = a.Status.DetachError.Message
 		}
 	}
+
 	return wait(v1alpha1.ReasonTransferNotDetached, "the data is safe %s, but the pod is down until the driver %s has detached "+
 		"PersistentVolume %s from %s: %s", place(p.spec.To), volumes.DriverOf(pv), pv.Name, node, cause)
 }
@@ -145,6 +150,7 @@ func (p *planner) installTarget(v *volume) *Step {
 	if v.pv != nil || v.target == nil {
 		return p.retain(v.pv)
 	}
+
 	return first(func() *Step { return p.retain(v.target) }, func() *Step { return resync(v) }, func() *Step {
 		if v.pvc != nil && v.pvc.Status.Phase == corev1.ClaimBound {
 			return wait("", "waiting for PVC %s to be unbound", v.PVC)

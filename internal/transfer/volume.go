@@ -48,17 +48,20 @@ func (p *planner) volumes() []*volume {
 		if record == nil {
 			continue
 		}
+
 		f := p.facts
 		v := &volume{
 			TransferVolume: record, spec: spec,
 			pvc: p.pvc(spec), sourcePVC: f.PVCs[record.SourcePVC], targetPVC: f.PVCs[record.TargetPVC],
 			pv: f.Volumes[record.Volume], retained: f.Volumes[record.RetainedVolume],
 		}
+
 		if target := f.Volumes[record.TargetVolume]; target != nil && target.UID == record.TargetVolumeUID {
 			v.target = target
 		}
 		volumes = append(volumes, v)
 	}
+
 	return volumes
 }
 
@@ -162,6 +165,7 @@ func (p *planner) retain(pv *corev1.PersistentVolume) *Step {
 			pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 		})
 	}
+
 	return nil
 }
 
@@ -195,6 +199,7 @@ func (p *planner) alias(v *volume, pv *corev1.PersistentVolume, name string, ref
 	if peerOf(pv) != "" {
 		out.Finalizers = []string{v1alpha1.FinalizerVolume}
 	}
+
 	out.Spec.ClaimRef = ref
 	p.markRetained(out, v.ReclaimPolicy)
 	return out
@@ -262,6 +267,7 @@ func (p *planner) twinOf(pv *corev1.PersistentVolume) (*corev1.PersistentVolumeC
 	if step := need(twins, Step{Kind: ListTwinPVCs, Peer: peerOf(pv)}); step != nil {
 		return nil, step
 	}
+
 	for _, twin := range twins.Value {
 		if twin.Name == pv.Annotations[v1alpha1.AnnotationTwinName] && pv.Annotations[v1alpha1.AnnotationTwinState] == twinCreated &&
 			isLive(twin) && twin.Status.Phase == corev1.ClaimBound {

@@ -30,10 +30,12 @@ func Commit() string {
 	if commit != "" {
 		return commit
 	}
+
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return ""
 	}
+
 	for _, s := range info.Settings {
 		if s.Key == "vcs.revision" {
 			return s.Value

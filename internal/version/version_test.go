@@ -20,6 +20,7 @@ func TestModuleVersion(t *testing.T) {
 			}
 		})
 	}
+
 	if got := moduleVersion(nil, false); got != "" {
 		t.Errorf("without build info: %q", got)
 	}

@@ -65,6 +65,7 @@ func podReview(t *testing.T, namespace string, operation admissionv1.Operation, 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	body, err := json.Marshal(admissionv1.AdmissionReview{
 		TypeMeta: metav1.TypeMeta{APIVersion: "admission.k8s.io/v1", Kind: "AdmissionReview"},
 		Request: &admissionv1.AdmissionRequest{
@@ -75,6 +76,7 @@ func podReview(t *testing.T, namespace string, operation admissionv1.Operation, 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return body
 }
 
@@ -121,6 +123,7 @@ func TestReview_Migration(t *testing.T) {
 	gated := web.DeepCopy()
 	gated.Spec.SchedulingGates = append(gated.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: v1alpha1.GatePlacement})
 	gated.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration m sends 50% of deployment web to west: this pod is waiting for placement"}
+
 	sent := web.DeepCopy()
 	sent.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration m sends it to west"}
 	sent.Spec.Tolerations = []corev1.Toleration{
@@ -128,6 +131,7 @@ func TestReview_Migration(t *testing.T) {
 		{Key: corev1.TaintNodeNetworkUnavailable, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule},
 		{Key: v1alpha1.TaintPool, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule},
 	}
+
 	sent.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
 		NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{
 			{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpIn, Values: []string{"west"}}}}}}}}
@@ -143,6 +147,7 @@ func TestReview_Migration(t *testing.T) {
 			if err := json.Unmarshal(recorder.Body.Bytes(), &got); err != nil || got.Response == nil {
 				t.Fatalf("code %d: %v", recorder.Code, err)
 			}
+
 			steered := applyPatch(t, web, got.Response.Patch)
 			if diff := cmp.Diff(row.want, &steered); diff != "" {
 				t.Error(diff)
@@ -159,16 +164,19 @@ func TestSteeringPatch_CoversAllFields(t *testing.T) {
 		Annotations: map[string]string{"a": "b"},
 		Labels:      map[string]string{"added": "1"},
 	}
+
 	for field, value := range reflect.ValueOf(steered).Fields() {
 		if value.IsZero() {
 			t.Fatalf("the test does not set %s", field.Name)
 		}
 	}
+
 	before := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"own": "1"}}}
 	patch, err := json.Marshal(steeringPatch(&before, steered))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"a": "b", v1alpha1.AnnotationPolicy: "p"}},
 		Spec: corev1.PodSpec{
 			Tolerations: steered.Tolerations, Affinity: steered.Affinity, TopologySpreadConstraints: steered.Spread,
@@ -199,10 +207,12 @@ func applyPatch(t *testing.T, pod *corev1.Pod, patch []byte) (steered corev1.Pod
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	before, err := json.Marshal(pod)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	after, err := decoded.Apply(before)
 	if err != nil {
 		t.Fatal(err)
@@ -224,6 +234,7 @@ func TestAnnounce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		server.cert.current.Store(&keyPair{ca: []byte("ca")})
 		server.announce(t.Context(), "shop")
 		got, err := client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(t.Context(),
@@ -231,6 +242,7 @@ func TestAnnounce(t *testing.T) {
 		if err != nil || len(got.Webhooks) != 2 || got.Webhooks[1].NamespaceSelector.MatchExpressions[0].Values[0] != "shop" {
 			t.Fatalf("not registered: %v %+v", err, got.Webhooks)
 		}
+
 		go func() {
 			<-time.After(50 * time.Millisecond)
 			policies.add("shop", policySet(v1alpha1.OffloadPolicySpec{}))
@@ -264,22 +276,26 @@ func TestAnnounce_LimitsWrites(t *testing.T) {
 				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
 				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog"}},
 				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "bank"}})
+
 			server, err := New(Config{Client: client, Policies: staticPolicies{"shop": all, "bank": some},
 				Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _ = server.listener.Close() }()
+
 			server.cert.current.Store(&keyPair{ca: []byte("ca")})
 			for range 3 {
 				server.announce(t.Context(), row.namespace)
 			}
+
 			writes := 0
 			for _, a := range client.Actions() {
 				if a.GetVerb() != "get" {
 					writes++
 				}
 			}
+
 			if writes != row.writes {
 				t.Errorf("%d writes, want %d: %v", writes, row.writes, client.Actions())
 			}
@@ -312,10 +328,12 @@ func TestAwaitAnnounced_OtherReplica(t *testing.T) {
 			s.awaitAnnounced(t.Context(), namespace)
 			return time.Since(start)
 		}
+
 		time.AfterFunc(20*time.Millisecond, func() { policies.add("shop", policySet(v1alpha1.OffloadPolicySpec{})) })
 		if got := waited("shop"); got < 20*time.Millisecond || got > 50*time.Millisecond {
 			t.Errorf("waited %s for a policy that came after 20 ms", got)
 		}
+
 		first := waited("gone")
 		second := waited("gone")
 		if first != policyCacheTimeout || second != 0 {
@@ -357,15 +375,18 @@ func TestDrain(t *testing.T) {
 	s := newTestServer(staticPolicies{"shop": policySet(v1alpha1.OffloadPolicySpec{})})
 	server := httptest.NewServer(http.HandlerFunc(s.handle))
 	defer server.Close()
+
 	for _, draining := range []bool{false, true} {
 		if draining {
 			s.Drain()
 		}
+
 		recorder, err := server.Client().Post(server.URL+steerPath, "application/json",
 			bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{})))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_ = recorder.Body.Close()
 		if recorder.StatusCode != http.StatusOK || recorder.Close != draining {
 			t.Errorf("draining %t: status %s, connection closed: %t", draining, recorder.Status, recorder.Close)
@@ -381,6 +402,7 @@ func TestReview_Unsteerable(t *testing.T) {
 			if err := v1alpha1.SetUnreadable(p, map[string]string{"spec.burst.after": `"1d" is not a duration`}); err != nil {
 				t.Fatal(err)
 			}
+
 			recorder := httptest.NewRecorder()
 			newTestServer(staticPolicies{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}).handle(recorder,
 				httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{}))))
@@ -427,19 +449,23 @@ func TestRegister(t *testing.T) {
 		"bank": policySet(v1alpha1.OffloadPolicySpec{FailurePolicy: v1alpha1.FailurePolicyFail}), "moves": migrationSet(0),
 		"media": policySet(encoders), "press": policySet(encoders),
 	}
+
 	server, err := New(Config{Client: client, Policies: policies, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	server.cert.current.Store(&keyPair{ca: []byte("ca")})
 	before, err := server.applyConfig(t.Context(), appliedConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(t.Context(), v1alpha1.WebhookName, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	matched := map[string]string{}
 	for _, w := range got.Webhooks[1:] { // the first one is the policy webhook
 		pods, err := metav1.LabelSelectorAsSelector(w.ObjectSelector)
@@ -451,10 +477,12 @@ func TestRegister(t *testing.T) {
 		}
 		matched[string(*w.FailurePolicy)+" "+pods.String()] = strings.Join(w.NamespaceSelector.MatchExpressions[0].Values, " ")
 	}
+
 	want := map[string]string{"Ignore ": "blog moves shop", "Fail ": "bank", "Fail app in (encoder)": "media press"}
 	if diff := cmp.Diff(want, matched); diff != "" {
 		t.Error(diff)
 	}
+
 	writes := len(client.Actions())
 	if again, err := server.applyConfig(t.Context(), before); err != nil || again != before || len(client.Actions()) != writes {
 		t.Errorf("registered again: %v", err)
@@ -476,9 +504,11 @@ func TestPodMatches(t *testing.T) {
 			for i := range row.ignore {
 				policies[fmt.Sprint("a", i)] = setFor(i, v1alpha1.FailurePolicyIgnore)
 			}
+
 			for i := range row.fail {
 				policies[fmt.Sprint("b", i)] = setFor(i, v1alpha1.FailurePolicyFail)
 			}
+
 			got := newTestServer(policies).podMatches(time.Now())
 			labelled := 0
 			namespaces := 0
@@ -488,6 +518,7 @@ func TestPodMatches(t *testing.T) {
 					labelled++
 				}
 			}
+
 			if len(got) != row.want || labelled != row.labelled || namespaces != len(policies) {
 				t.Errorf("%d webhooks, %d of them with a pod selector, cover %d of %d namespaces", len(got), labelled,
 					namespaces, len(policies))

@@ -55,12 +55,14 @@ func (s *Server) announce(ctx context.Context, namespace string) {
 		s.cfg.Log.Info("policy not announced", zap.String("namespace", namespace), zap.Error(err))
 		return
 	}
+
 	if s.expectPolicy(namespace, time.Now()) {
 		if _, err := s.applyConfig(ctx, appliedConfig{}); err != nil {
 			s.cfg.Log.Warn("policy not announced", zap.String("namespace", namespace), zap.Error(err))
 			return
 		}
 	}
+
 	select {
 	case <-time.After(configPropagationDelay):
 	case <-ctx.Done():
@@ -89,10 +91,13 @@ func (s *Server) awaitAnnounced(ctx context.Context, namespace string) {
 	if !announced {
 		return
 	}
+
 	waitCtx, cancel := context.WithTimeout(ctx, policyCacheTimeout)
 	defer cancel()
+
 	ticker := time.NewTicker(cachePollInterval)
 	defer ticker.Stop()
+
 	isCached := func(set policy.Set) bool { return set.Len() >= awaited.policies || (awaited.inferred && !set.Empty()) }
 	for !isCached(s.cfg.Policies.Set(namespace)) && waitCtx.Err() == nil {
 		select {
@@ -100,11 +105,14 @@ func (s *Server) awaitAnnounced(ctx context.Context, namespace string) {
 		case <-ticker.C:
 		}
 	}
+
 	if ctx.Err() != nil {
 		return // the client disconnected; keep the announcement for the next request
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.announced[namespace] == awaited {
 		delete(s.announced, namespace)
 		s.wake()
@@ -116,20 +124,24 @@ func (s *Server) announcementFor(namespace string, now time.Time) (announcement,
 	noPolicies := s.cfg.Policies.Set(namespace).Empty()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	awaited, announced := s.announced[namespace]
 	if !announced {
 		if !noPolicies || now.Sub(s.lastAwaited[namespace]) < announcementTTL || len(validation.IsDNS1123Label(namespace)) > 0 {
 			return announcement{}, false
 		}
+
 		s.expireLocked(now)
 		if len(s.lastAwaited) >= maxAwaited {
 			return announcement{}, false
 		}
+
 		// The webhook is only called for namespaces with a policy or a Migration. Either another replica has already
 		// seen it, or it was just deleted.
 		awaited = announcement{expires: now.Add(announcementTTL), policies: 1, inferred: true}
 		s.announced[namespace] = awaited
 	}
+
 	s.lastAwaited[namespace] = now
 	return awaited, true
 }

@@ -74,6 +74,7 @@ func (c *certManager) rotate(p *keyPair, now time.Time) {
 		c.served.Store(p)
 		return
 	}
+
 	both := &keyPair{cert: p.cert, ca: bytes.Join([][]byte{p.ca, previous.ca}, []byte("\n")), shareKey: p.shareKey}
 	c.current.Store(both)
 	time.AfterFunc(caPropagationDelay, func() {
@@ -120,15 +121,18 @@ func (c *certManager) ensure(ctx context.Context, now time.Time) error {
 	if !c.secrets.HasSynced() {
 		return nil
 	}
+
 	secret, exists := c.secrets.Get(v1alpha1.SystemNamespace, v1alpha1.WebhookName)
 	existing, err := keyPairFromSecret(secret)
 	if err == nil && isFresh(existing, c.host, now) {
 		return nil
 	}
+
 	data, err := generateSecretData(c.host)
 	if err != nil {
 		return err
 	}
+
 	secrets := c.client.CoreV1().Secrets(v1alpha1.SystemNamespace)
 	if !exists {
 		_, err = secrets.Create(ctx, &corev1.Secret{
@@ -149,6 +153,7 @@ func (c *certManager) ensure(ctx context.Context, now time.Time) error {
 	if err != nil && !apierrors.IsAlreadyExists(err) && !apierrors.IsConflict(err) {
 		return fmt.Errorf("write the webhook certificate: %w", err)
 	}
+
 	return nil
 }
 

@@ -30,6 +30,7 @@ func TestCertificate_Renewed(t *testing.T) {
 			}
 			return p
 		}
+
 		served := func() *keyPair {
 			t.Helper()
 			roots := x509.NewCertPool()
@@ -39,6 +40,7 @@ func TestCertificate_Renewed(t *testing.T) {
 			}
 			return c.served.Load()
 		}
+
 		first := generate()
 		second := generate()
 		third := generate()
@@ -46,21 +48,25 @@ func TestCertificate_Renewed(t *testing.T) {
 		if served() != first {
 			t.Error("the first certificate is not served at once")
 		}
+
 		c.rotate(second, time.Now())
 		if served() != first {
 			t.Error("the second certificate is served before API servers can trust it")
 		}
+
 		<-time.After(caPropagationDelay / 2)
 		c.rotate(third, time.Now())
 		<-time.After(caPropagationDelay * 3 / 4)
 		if served() != first {
 			t.Error("the second certificate is served although there is a third")
 		}
+
 		<-time.After(caPropagationDelay)
 		synctest.Wait()
 		if served() != third || changes != 1 {
 			t.Errorf("the third certificate is not served, or after %d changes", changes)
 		}
+
 		c.rotate(second, time.Now().AddDate(5, 0, 0))
 		if served() != second {
 			t.Error("an expired certificate is still served")
@@ -75,6 +81,7 @@ func TestCertificate(t *testing.T) {
 	ctx := t.Context()
 	go c.secrets.Run(ctx)
 	<-c.secrets.Synced()
+
 	now := time.Now()
 	ensured := func(at time.Time, before *keyPair) *keyPair {
 		t.Helper()
@@ -86,18 +93,22 @@ func TestCertificate(t *testing.T) {
 		}
 		return c.current.Load()
 	}
+
 	first := ensured(now, nil)
 	if first == nil || !isFresh(first, "127.0.0.1", now) || isFresh(first, "192.0.2.1", now) {
 		t.Fatal("the certificate does not match the host")
 	}
+
 	writes := len(client.Actions())
 	if err := c.ensure(ctx, now.AddDate(0, 7, 0)); err != nil || len(client.Actions()) != writes {
 		t.Errorf("after seven of twelve months: want no write and no error, got error %v", err)
 	}
+
 	second := ensured(now.AddDate(0, 9, 0), first)
 	if second == first {
 		t.Fatal("after nine of twelve months there is no new certificate")
 	}
+
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(second.ca)
 	for _, p := range []*keyPair{first, second} {
@@ -112,12 +123,14 @@ func verify(cert tls.Certificate, roots *x509.CertPool) error {
 	if err != nil {
 		return err
 	}
+
 	intermediates := x509.NewCertPool()
 	for _, raw := range cert.Certificate[1:] {
 		if more, err := x509.ParseCertificate(raw); err == nil {
 			intermediates.AddCert(more)
 		}
 	}
+
 	_, err = leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, DNSName: "127.0.0.1"})
 	return err
 }

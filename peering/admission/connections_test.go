@@ -49,13 +49,16 @@ func dialInMemory(t *testing.T) net.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
+
 	running.Go(func() { s.Run(t.Context()) })
 	running.Go(func() { s.Register(t.Context()) })
 	<-time.After(time.Minute) // of the fake clock; the certificate is issued meanwhile
 	near, far := net.Pipe()
 	t.Cleanup(func() { _ = near.Close() })
+
 	listener.conns <- far
 	conn := tls.Client(near, &tls.Config{InsecureSkipVerify: true})
 	if err := conn.Handshake(); err != nil {
@@ -86,11 +89,13 @@ func TestRun_FirstRequestOfAPooledConnection(t *testing.T) {
 				if _, err := io.WriteString(conn, request); err != nil {
 					t.Fatal(err)
 				}
+
 				response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer response.Body.Close()
+
 				if after := time.Since(start); response.StatusCode != row.wantStatus || after != row.wantAfter {
 					t.Errorf("status %d after %s, want %d after %s", response.StatusCode, after, row.wantStatus, row.wantAfter)
 				}

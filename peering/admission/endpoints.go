@@ -74,12 +74,14 @@ func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 		if p.Spec.Borrow == nil || !network.HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil {
 			continue
 		}
+
 		// In a flat network, pods have addresses in the CIDRs of nodes.
 		kind := v1alpha1.RangeNodes
 		cidrs := p.Spec.Tunnel.Remote.Ranges
 		if slices.ContainsFunc(cidrs, func(r v1alpha1.NetworkRange) bool { return r.Kind == v1alpha1.RangePods }) {
 			kind = v1alpha1.RangePods
 		}
+
 		for _, a := range network.PeerAliases(&p.Spec) {
 			if a.Range != a.As && slices.Contains(cidrs, v1alpha1.NetworkRange{CIDR: a.Range.String(), Kind: kind}) {
 				for node := range residency.VirtualNodes(p) {
@@ -88,6 +90,7 @@ func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -97,6 +100,7 @@ func (s *Server) endpointsWebhook(aliases map[string][]address.Alias, ca []byte)
 	for _, node := range slices.Sorted(maps.Keys(aliases)) {
 		nodes = append(nodes, strconv.Quote(node))
 	}
+
 	rule := func(group, resource string) *registrationac.RuleWithOperationsApplyConfiguration {
 		return registrationac.RuleWithOperations().WithOperations(admissionregistrationv1.Create, admissionregistrationv1.Update).
 			WithAPIGroups(group).WithAPIVersions("v1").WithResources(resource)
@@ -126,6 +130,7 @@ func endpointAddresses(raw []byte) ([]endpointAddress, error) {
 	if err := json.Unmarshal(raw, &object); err != nil {
 		return nil, fmt.Errorf("decode the endpoints: %w", err)
 	}
+
 	var out []endpointAddress
 	for i, subset := range object.Subsets {
 		for _, field := range []string{"addresses", "notReadyAddresses"} {
@@ -134,6 +139,7 @@ func endpointAddresses(raw []byte) ([]endpointAddress, error) {
 			}
 		}
 	}
+
 	for i, e := range object.Endpoints {
 		for j, ip := range e.Addresses {
 			out = append(out, endpointAddress{fmt.Sprintf("/endpoints/%d/addresses/%d", i, j), ip, e.NodeName, e.TargetRef})
@@ -155,14 +161,17 @@ func (r endpointsReview) respond(ctx context.Context) (*admissionv1.AdmissionRes
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, podLookupTimeout)
 	defer cancel()
+
 	var patch []patchOperation
 	for _, a := range addresses {
 		if alias, ok := r.translate(ctx, a); ok {
 			patch = append(patch, patchOperation{"replace", a.path, alias.String()})
 		}
 	}
+
 	response := &admissionv1.AdmissionResponse{UID: r.request.UID, Allowed: true}
 	if len(patch) > 0 {
 		response.PatchType = new(admissionv1.PatchTypeJSONPatch)
@@ -181,6 +190,7 @@ func (r endpointsReview) translate(ctx context.Context, a endpointAddress) (neti
 	if a.nodeName != nil {
 		return aliasOf(r.aliases[*a.nodeName], ip)
 	}
+
 	alias, ok := aliasOf(r.aliases[r.extra(extraNodeName)], ip)
 	switch {
 	case !ok:

@@ -53,10 +53,12 @@ func admitEndpoints(t *testing.T, client kubernetes.Interface, writer, object st
 	if response.Patch == nil {
 		return []byte(object)
 	}
+
 	patch, err := jsonpatch.DecodePatch(response.Patch)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stored, err := patch.Apply([]byte(object))
 	if err != nil {
 		t.Fatal(err)
@@ -104,12 +106,14 @@ func TestEndpoints_WaitsForThePodIP(t *testing.T) {
 		if got := admitEndpoints(t, client, "db-0", object); string(got) != object {
 			t.Errorf("without a pod IP: stored %s", got)
 		}
+
 		time.AfterFunc(time.Second, func() {
 			if _, err := client.CoreV1().Pods("shop").UpdateStatus(t.Context(),
 				podAt("db-0", "spillway-west", "100.64.0.5"), metav1.UpdateOptions{}); err != nil {
 				t.Error(err)
 			}
 		})
+
 		if got := admitEndpoints(t, client, "db-0", object); !strings.Contains(string(got), "100.64.0.5") {
 			t.Errorf("with a late pod IP: stored %s", got)
 		}

@@ -30,12 +30,15 @@ func TestAwaitAnnounced_RegistersNothing(t *testing.T) {
 	for _, namespace := range []string{"", "../shop", "A_b", strings.Repeat("a", 1000)} {
 		s.awaitAnnounced(disconnected, namespace)
 	}
+
 	if len(s.announced)+len(s.lastAwaited) > 0 {
 		t.Errorf("invalid names are kept: %v", s.lastAwaited)
 	}
+
 	for i := range maxAwaited + 10 {
 		s.awaitAnnounced(disconnected, fmt.Sprint("ns-", i))
 	}
+
 	if got := s.podMatches(time.Now()); len(got) > 0 {
 		t.Errorf("%d namespaces are registered", len(got[0].namespaces))
 	}
@@ -53,17 +56,20 @@ func TestRegister_Size(t *testing.T) {
 	for i := range 15000 {
 		huge.Values = append(huge.Values, fmt.Sprintf("%060d", i))
 	}
+
 	hugeSet := policySet(v1alpha1.OffloadPolicySpec{PodSelector: metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{huge}}})
 	var many []*v1alpha1.OffloadPolicy
 	for i := range 15 {
 		many = append(many, &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(i)},
 			Spec: v1alpha1.OffloadPolicySpec{PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": fmt.Sprint(i)}}}})
 	}
+
 	crowded := staticPolicies{}
 	manySet := policy.NewSet(many, nil)
 	for i := range 1200 {
 		crowded[fmt.Sprintf("%063d", i)] = manySet
 	}
+
 	for name, policies := range map[string]staticPolicies{"a huge selector": {"a": hugeSet,
 		"b": policySet(v1alpha1.OffloadPolicySpec{})}, "many namespaces with many policies": crowded} {
 		t.Run(name, func(t *testing.T) {
@@ -76,6 +82,7 @@ func TestRegister_Size(t *testing.T) {
 					namespaces[namespace] = true
 				}
 			}
+
 			text, err := json.Marshal(webhooks)
 			if err != nil || len(text) > maxConfigBytes || len(namespaces) != len(policies) {
 				t.Errorf("%d bytes for %d of %d namespaces: %v", len(text), len(namespaces), len(policies), err)
@@ -109,13 +116,16 @@ func TestRun_IdleConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
 	s, err := New(Config{Client: client, Policies: staticPolicies{}, Listener: &firstClientListener{Listener: listener}, Log: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
+
 	running.Go(func() { s.Run(t.Context()) })
 	running.Go(func() { s.Register(t.Context()) })
 	for deadline := time.Now().Add(time.Minute); !s.Ready(); <-time.After(5 * time.Millisecond) {
@@ -123,6 +133,7 @@ func TestRun_IdleConnections(t *testing.T) {
 			t.Fatal("the webhook has no certificate")
 		}
 	}
+
 	for n := range maxConnections + 1 {
 		transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 		defer transport.CloseIdleConnections()

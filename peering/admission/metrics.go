@@ -31,6 +31,7 @@ func recordReview(request *admissionv1.AdmissionRequest, response *admissionv1.A
 	case "pods", "persistentvolumeclaims", "offloadpolicies", "endpoints", "endpointslices", "namespaces":
 		resource = request.Resource.Resource
 	}
+
 	switch {
 	case response == nil:
 		decision = "invalid"
@@ -43,6 +44,7 @@ func recordReview(request *admissionv1.AdmissionRequest, response *admissionv1.A
 	case resource == "offloadpolicies":
 		decision = "announced"
 	}
+
 	reviewsTotal.WithLabelValues(resource, decision).Inc()
 	reviewDuration.WithLabelValues(resource).Observe(time.Since(start).Seconds())
 }

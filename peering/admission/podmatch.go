@@ -37,6 +37,7 @@ func (s *Server) podMatches(now time.Time) []podMatch {
 	for _, namespace := range announced {
 		governed[namespace] = s.cfg.Policies.Set(namespace)
 	}
+
 	var out []podMatch
 	for _, keepSelectors := range []func(policy.Set) bool{
 		func(policy.Set) bool { return true }, policy.Set.Strict, func(policy.Set) bool { return false },
@@ -48,11 +49,13 @@ func (s *Server) podMatches(now time.Time) []podMatch {
 				partitions[namespace] = set.Partitions(slices.Contains(announced, namespace))
 			}
 		}
+
 		out = groupPartitions(partitions)
 		if len(out) <= maxPodWebhooks && estimateSize(out) <= maxConfigBytes {
 			break
 		}
 	}
+
 	return out
 }
 
@@ -80,10 +83,12 @@ func groupPartitions(partitions map[string][]policy.Partition) []podMatch {
 			byName[match.name].namespaces = append(byName[match.name].namespaces, namespace)
 		}
 	}
+
 	out := make([]podMatch, 0, len(byName))
 	for _, match := range byName {
 		out = append(out, *match)
 	}
+
 	slices.SortFunc(out, func(a, b podMatch) int { return cmp.Compare(a.name, b.name) })
 	return out
 }

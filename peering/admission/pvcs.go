@@ -53,15 +53,18 @@ func (s *Server) redirectPVC(ctx context.Context, request *admissionv1.Admission
 	if err := json.Unmarshal(request.Object.Raw, &pvc); err != nil {
 		return nil, fmt.Errorf("decode the PVC: %w", err)
 	}
+
 	set := s.cfg.Policies.Set(request.Namespace)
 	if !canRedirect(set, &pvc) {
 		return response, nil
 	}
+
 	for _, placement := range set.MigratedStatefulSets() {
 		name := placement.Workload.Name
 		if _, named := templateName(pvc.Name, name); !named {
 			continue
 		}
+
 		// The name is ambiguous: data-my-db-0 may belong to my-db or to db. Spillway may list StatefulSets, but not get them.
 		list, err := s.cfg.Client.AppsV1().StatefulSets(request.Namespace).List(ctx,
 			metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", name).String()})
@@ -74,6 +77,7 @@ func (s *Server) redirectPVC(ctx context.Context, request *admissionv1.Admission
 			return withPatch(response, redirectPatch(&pvc, placement.Migration.Spec.Volumes))
 		}
 	}
+
 	return response, nil
 }
 

@@ -45,6 +45,7 @@ func admitPVC(t *testing.T, s *Server, pvc *corev1.PersistentVolumeClaim) (admit
 			t.Fatal(err)
 		}
 	}
+
 	raw, err := json.Marshal(pvc)
 	must(err)
 	response, err := s.respond(t.Context(), &admissionv1.AdmissionRequest{Namespace: "shop", Operation: admissionv1.Create,
@@ -56,6 +57,7 @@ func admitPVC(t *testing.T, s *Server, pvc *corev1.PersistentVolumeClaim) (admit
 		raw, err = patch.Apply(raw)
 		must(err)
 	}
+
 	must(json.Unmarshal(raw, &admitted))
 	return admitted
 }
@@ -67,6 +69,7 @@ func TestReview_PVCOfNewOrdinal(t *testing.T) {
 	s.cfg.Client = informertest.NewClientset(&appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db"},
 		Spec: appsv1.StatefulSetSpec{Selector: &metav1.LabelSelector{MatchLabels: labels},
 			VolumeClaimTemplates: []pvc{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}}}})
+
 	for name, row := range map[string]struct {
 		change      func(*pvc)
 		annotations map[string]string // nil if the PVC stays as it is
@@ -120,14 +123,17 @@ func TestRegister_PVCsOnlyWhereNeeded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.listener.Close()
+
 	server.cert.current.Store(&keyPair{ca: []byte("ca")})
 	if _, err := server.applyConfig(t.Context(), appliedConfig{}); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := client.AdmissionregistrationV1().MutatingWebhookConfigurations().Get(t.Context(), v1alpha1.WebhookName, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w := got.Webhooks[len(got.Webhooks)-1]
 	if w.Rules[0].Resources[0] != "persistentvolumeclaims" || *w.FailurePolicy != admissionregistrationv1.Ignore ||
 		!slices.Equal(w.NamespaceSelector.MatchExpressions[0].Values, []string{"shop"}) {

@@ -55,12 +55,14 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the OffloadPolicies and Migrations have not been loaded yet", http.StatusServiceUnavailable)
 		return
 	}
+
 	var review admissionv1.AdmissionReview
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxReviewBytes)).Decode(&review); err != nil || review.Request == nil {
 		w.Header().Set("Connection", "close") // the client is not an API server
 		http.Error(w, fmt.Sprintf("send an AdmissionReview (admission.k8s.io/v1): %v", err), http.StatusBadRequest)
 		return
 	}
+
 	start := time.Now()
 	response, err := s.respond(r.Context(), review.Request)
 	recordReview(review.Request, response, start)
@@ -68,6 +70,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	review.Request = nil
 	review.Response = response
 	w.Header().Set("Content-Type", "application/json")
@@ -81,6 +84,7 @@ func (s *Server) respond(ctx context.Context, request *admissionv1.AdmissionRequ
 		aliases, _ := s.aliases()
 		return endpointsReview{s.cfg.Client, aliases, request}.respond(ctx)
 	}
+
 	response := &admissionv1.AdmissionResponse{UID: request.UID, Allowed: true}
 	if request.Resource.Resource == "namespaces" {
 		return labelNamespace(request, response)
@@ -88,6 +92,7 @@ func (s *Server) respond(ctx context.Context, request *admissionv1.AdmissionRequ
 	if request.Operation != admissionv1.Create || request.SubResource != "" {
 		return response, nil
 	}
+
 	resource := schema.GroupResource{Group: request.Resource.Group, Resource: request.Resource.Resource}
 	switch resource {
 	case v1alpha1.OffloadPolicyResource.GroupResource():
@@ -101,6 +106,7 @@ func (s *Server) respond(ctx context.Context, request *admissionv1.AdmissionRequ
 	case corev1.Resource("persistentvolumeclaims"):
 		return s.redirectPVC(ctx, request, response)
 	}
+
 	return response, nil
 }
 
@@ -111,6 +117,7 @@ func steer(ctx context.Context, policies Policies, request *admissionv1.Admissio
 	if err := json.Unmarshal(request.Object.Raw, &pod); err != nil {
 		return nil, fmt.Errorf("decode the pod: %w", err)
 	}
+
 	pod.Namespace = request.Namespace
 	set := policies.Set(request.Namespace)
 	if reason := set.Unsteerable(&pod); reason != "" {
@@ -119,6 +126,7 @@ func steer(ctx context.Context, policies Policies, request *admissionv1.Admissio
 			Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: reason}
 		return response, nil
 	}
+
 	awaitVolumes(ctx, set, &pod)
 	steered, ok := set.Steer(&pod)
 	if !ok {
@@ -165,12 +173,14 @@ func steeringPatch(pod *corev1.Pod, s policy.Steered) []patchOperation {
 	if s.Gates != nil {
 		out = append(out, patchOperation{"add", "/spec/schedulingGates", s.Gates})
 	}
+
 	if len(s.Labels) > 0 {
 		labels := map[string]string{}
 		maps.Copy(labels, pod.Labels)
 		maps.Copy(labels, s.Labels)
 		out = append(out, patchOperation{"add", "/metadata/labels", labels})
 	}
+
 	annotations := map[string]string{}
 	maps.Copy(annotations, pod.Annotations)
 	maps.Copy(annotations, s.Annotations)

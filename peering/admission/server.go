@@ -95,6 +95,7 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for the webhook: %w", err)
 	}
+
 	s := &Server{cfg: cfg, listener: listener, changed: make(chan struct{}, 1), announced: map[string]announcement{},
 		lastAwaited: map[string]time.Time{}}
 	host := ServiceHost
@@ -107,9 +108,11 @@ func New(cfg Config) (*Server, error) {
 			_ = listener.Close()
 			return nil, fmt.Errorf("the webhook URL must be https://HOST:PORT, not %q", rawURL)
 		}
+
 		s.url.Path = steerPath
 		host = s.url.Hostname()
 	}
+
 	s.cert = newCertManager(cfg.Client, host, s.wake)
 	if cfg.Peerings != nil {
 		s.peerings = newPeeringCache(cfg.Peerings, s.wake)
@@ -141,12 +144,15 @@ func (s *Server) Drain() { s.draining.Store(true) }
 func (s *Server) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	wg.Go(func() { s.cert.secrets.Run(ctx) })
 	if s.peerings != nil {
 		wg.Go(func() { s.peerings.Run(ctx) })
 	}
+
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+steerPath, s.handle)
 	mux.HandleFunc("POST "+sharePath+"{key}", s.handleShare)
@@ -171,6 +177,7 @@ func (s *Server) Register(ctx context.Context) {
 	defer s.cfg.Policies.Notify(func(string) { s.wake() })()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	var last appliedConfig
 	for {
 		select {
@@ -183,6 +190,7 @@ func (s *Server) Register(ctx context.Context) {
 			}
 		case <-s.changed:
 		}
+
 		err := s.cert.ensure(ctx, time.Now())
 		if err == nil {
 			last, err = s.applyConfig(ctx, last)
@@ -206,17 +214,20 @@ func (s *Server) applyConfig(ctx context.Context, last appliedConfig) (appliedCo
 	if cert == nil || !s.cfg.Policies.Synced() || !synced {
 		return appliedConfig{}, nil
 	}
+
 	matches := s.podMatches(time.Now())
 	pvcNamespaces := s.pvcNamespaces()
 	inputs := fmt.Sprintf("%+v %v %v %s", matches, pvcNamespaces, aliases, cert.ca)
 	if inputs == last.inputs {
 		return last, nil
 	}
+
 	configs := s.cfg.Client.AdmissionregistrationV1().MutatingWebhookConfigurations()
 	want := registrationac.MutatingWebhookConfiguration(v1alpha1.WebhookName).WithWebhooks(s.policyWebhook(cert.ca))
 	for _, match := range matches {
 		want.WithWebhooks(s.podWebhook(match, cert.ca))
 	}
+
 	if len(pvcNamespaces) > 0 {
 		want.WithWebhooks(s.pvcWebhook(pvcNamespaces, cert.ca))
 	}
@@ -226,6 +237,7 @@ func (s *Server) applyConfig(ctx context.Context, last appliedConfig) (appliedCo
 	if s.peerings != nil {
 		want.WithWebhooks(s.namespaceWebhook(cert.ca))
 	}
+
 	applied, err := configs.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
 	if err != nil {
 		return appliedConfig{}, fmt.Errorf("apply MutatingWebhookConfiguration %s: %w", v1alpha1.WebhookName, err)
@@ -249,11 +261,13 @@ func (s *Server) podWebhook(match podMatch, ca []byte) *registrationac.MutatingW
 	if match.strict {
 		failure = admissionregistrationv1.Fail
 	}
+
 	out := s.webhook(match.name, ca).WithFailurePolicy(failure).
 		WithSideEffects(admissionregistrationv1.SideEffectClassNone).
 		WithRules(registrationac.RuleWithOperations().WithOperations(admissionregistrationv1.Create).
 			WithAPIGroups(corev1.GroupName).WithAPIVersions("v1").WithResources("pods")).
 		WithNamespaceSelector(openNamespaces(match.namespaces))
+
 	if len(match.pods) > 0 {
 		selector := metaac.LabelSelector()
 		for _, r := range match.pods {

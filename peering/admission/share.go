@@ -62,17 +62,20 @@ func (s *Server) handleShare(w http.ResponseWriter, r *http.Request) {
 	if s.draining.Load() {
 		w.Header().Set("Connection", "close")
 	}
+
 	cert := s.cert.current.Load()
 	if cert == nil || !hmac.Equal([]byte(r.PathValue("key")), []byte(cert.shareKey)) {
 		w.Header().Set("Connection", "close")
 		http.NotFound(w, r)
 		return
 	}
+
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxReviewBytes))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	var decision string
 	var result []byte
 	if shares := s.shares.Load(); shares != nil {
@@ -87,6 +90,7 @@ func (s *Server) handleShare(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+
 	shareReviewsTotal.WithLabelValues(decision).Inc()
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = w.Write(result) // on failure the API server admits the pod
@@ -98,6 +102,7 @@ func reviewShare(shares Shares, body []byte) (decision string, result []byte, er
 	if err := json.Unmarshal(body, &review); err != nil || review.Request == nil {
 		return "", nil, fmt.Errorf("send an AdmissionReview (admission.k8s.io/v1): %v", err)
 	}
+
 	response := &admissionv1.AdmissionResponse{UID: review.Request.UID, Allowed: true}
 	decision = "unjudged"
 	if shares != nil {
@@ -106,6 +111,7 @@ func reviewShare(shares Shares, body []byte) (decision string, result []byte, er
 		if err := json.Unmarshal(review.Request.Object.Raw, &pod); err != nil {
 			return "", nil, fmt.Errorf("decode the pod: %w", err)
 		}
+
 		pod.Namespace = review.Request.Namespace
 		if reason := shares.Admit(&pod, review.Request.DryRun != nil && *review.Request.DryRun); reason != "" {
 			decision = "refused"
@@ -114,6 +120,7 @@ func reviewShare(shares Shares, body []byte) (decision string, result []byte, er
 				Reason: metav1.StatusReasonForbidden, Message: reason}
 		}
 	}
+
 	review.Request = nil
 	review.Response = response
 	result, err = json.Marshal(review)
@@ -135,20 +142,24 @@ func (s *Server) forwardToLeader(incoming *http.Request, cert *keyPair, body []b
 	if leader == "" {
 		return nil, errors.New("no other replica is known to be the leader")
 	}
+
 	ctx, cancel := context.WithTimeout(incoming.Context(), forwardTimeout)
 	defer cancel()
+
 	port := s.listener.Addr().(*net.TCPAddr).Port // all replicas listen on the same port
 	url := "https://" + net.JoinHostPort(leader, strconv.Itoa(port)) + sharePath + cert.shareKey
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
+
 	request.Header.Set(forwardedHeader, "true")
 	response, err := s.clientFor(cert).Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	result, err := io.ReadAll(io.LimitReader(response.Body, maxReviewBytes))
 	if err == nil && response.StatusCode != http.StatusOK {
 		err = fmt.Errorf("the leader responded with %s", response.Status)
@@ -163,6 +174,7 @@ func (s *Server) forwardToLeader(incoming *http.Request, cert *keyPair, body []b
 func (s *Server) clientFor(cert *keyPair) *http.Client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.leader.cert != cert {
 		if s.leader.http != nil {
 			s.leader.http.CloseIdleConnections()
@@ -174,5 +186,6 @@ func (s *Server) clientFor(cert *keyPair) *http.Client {
 			MaxIdleConnsPerHost: maxConnections / 2, IdleConnTimeout: idleTimeout / 2,
 		}}}
 	}
+
 	return s.leader.http
 }

@@ -89,12 +89,14 @@ func (s *Server) applyShareConfig(ctx context.Context, cert *keyPair, hasTenants
 	if last.isCurrent(live, err) {
 		return last.resourceVersion, nil
 	}
+
 	want := registrationac.ValidatingWebhookConfiguration(v1alpha1.WebhookName)
 	if hasTenants {
 		want.WithWebhooks(s.shareWebhook(cert))
 	} else if apierrors.IsNotFound(err) || (err == nil && len(live.Webhooks) == 0) {
 		return "", nil // no tenants and nothing to remove
 	}
+
 	live, err = configs.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
 	if err != nil {
 		return "", fmt.Errorf("apply ValidatingWebhookConfiguration %s: %w", v1alpha1.WebhookName, err)
@@ -112,6 +114,7 @@ func (s *Server) shareWebhook(cert *keyPair) *registrationac.ValidatingWebhookAp
 	} else {
 		client.WithService(registrationac.ServiceReference().WithNamespace(v1alpha1.SystemNamespace).WithName(v1alpha1.WebhookName).WithPath(sharePath + cert.shareKey))
 	}
+
 	rule := func(operation admissionregistrationv1.OperationType, resource string) *registrationac.RuleWithOperationsApplyConfiguration {
 		return registrationac.RuleWithOperations().WithOperations(operation).WithAPIGroups(corev1.GroupName).WithAPIVersions("v1").WithResources(resource)
 	}

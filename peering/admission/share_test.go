@@ -50,6 +50,7 @@ func (l *fakeShares) Admit(pod *corev1.Pod, dryRun bool) string {
 	if l.admitted.Add(1) > 2 {
 		return quotaMessage
 	}
+
 	return ""
 }
 
@@ -121,6 +122,7 @@ func (n *podNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
 	if s == nil {
 		return nil, syscall.ECONNREFUSED
 	}
+
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+sharePath+"{key}", s.handleShare)
 	responses := make(chan *http.Response, 1)
@@ -129,6 +131,7 @@ func (n *podNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
 		mux.ServeHTTP(w, r.Clone(r.Context()))
 		responses <- w.Result()
 	})
+
 	select {
 	case response := <-responses:
 		return response, nil
@@ -158,6 +161,7 @@ func postReview(t *testing.T, client *http.Client, url string, body []byte) (int
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	var got admissionv1.AdmissionReview
 	if response.StatusCode == http.StatusOK {
 		if err := json.NewDecoder(response.Body).Decode(&got); err != nil || got.Response == nil || got.Response.UID != "u" {
@@ -200,6 +204,7 @@ func TestShare_ReplicasTrustEachOther(t *testing.T) {
 	if code, _ := postReview(t, standby.clientFor(cert), url, body); code != http.StatusOK {
 		t.Errorf("code %d", code)
 	}
+
 	_, err := standby.clientFor(newKeyPair(t)).Post(url, "application/json", bytes.NewReader(body))
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); !ok {
 		t.Errorf("with another CA: error %v, want a failed verification", err)
@@ -226,6 +231,7 @@ func TestShare_NoLeader(t *testing.T) {
 					shares := Shares(row.shares)
 					n.replicas[leaderIP].shares.Store(&shares)
 				}
+
 				start := time.Now()
 				code, got := n.reviewPod(t, standbyIP)
 				if code != http.StatusOK || !got.Allowed {
@@ -245,12 +251,14 @@ func TestShare_WrongKey(t *testing.T) {
 	l := &fakeShares{}
 	shares := Shares(l)
 	leader.shares.Store(&shares)
+
 	for _, key := range []string{"x", strings.Repeat("0", len(leader.cert.current.Load().shareKey))} {
 		if code, _ := postShareReview(t, leader, key,
 			podReview(t, "shop", admissionv1.Create, &corev1.Pod{})); code != http.StatusNotFound || l.admitted.Load() != 0 {
 			t.Errorf("key %q: code %d, and %d pods count", key, code, l.admitted.Load())
 		}
 	}
+
 	for _, body := range []string{"hello", "{}"} {
 		if code, _ := postShareReview(t, leader, leader.cert.current.Load().shareKey, []byte(body)); code != http.StatusBadRequest {
 			t.Errorf("%s: code %d", body, code)
@@ -269,6 +277,7 @@ func TestEnforceShares(t *testing.T) {
 		defer close(done)
 		leader.EnforceShares(ctx, l)
 	}()
+
 	registered := func(want int) []admissionregistrationv1.ValidatingWebhook {
 		t.Helper()
 		for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) {
@@ -285,6 +294,7 @@ func TestEnforceShares(t *testing.T) {
 			}
 		}
 	}
+
 	w := registered(1)[0]
 	namespaces, err := metav1.LabelSelectorAsSelector(w.NamespaceSelector)
 	if err != nil || namespaces.String() != "!"+v1alpha1.LabelSole+","+v1alpha1.LabelTenant {
@@ -297,6 +307,7 @@ func TestEnforceShares(t *testing.T) {
 	if want := "https://127.0.0.1:9443" + sharePath + leader.cert.current.Load().shareKey; *w.ClientConfig.URL != want {
 		t.Errorf("URL %s, want %s", *w.ClientConfig.URL, want)
 	}
+
 	l.lends.Store(false)
 	registered(0)
 	stop()

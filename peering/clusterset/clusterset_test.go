@@ -127,6 +127,7 @@ func TestMerge_Conflicts(t *testing.T) {
 					t.Errorf("message %q", got.Conflict.Message)
 				}
 			}
+
 			if reason != row.reason {
 				t.Errorf("reason %q, want %q", reason, row.reason)
 			}
@@ -165,15 +166,18 @@ func TestMerge_Ports(t *testing.T) {
 			e.Slices = []Slice{slice("w", "10.2.0.1", "http", 3000), slice("m", "10.2.0.1", "metrics", 3001)}
 		}),
 	})
+
 	if diff := cmp.Diff([]mcs.ServicePort{port("tcp-80", 80), port("metrics", 9090)}, got.Spec.Ports); diff != "" {
 		t.Errorf("only a single port may be unnamed: %s", diff)
 	}
+
 	var routes []string
 	for _, s := range got.Slices {
 		for _, p := range s.Ports {
 			routes = append(routes, s.Cluster+" "+*p.Name+" "+s.Endpoints[0].Addresses[0])
 		}
 	}
+
 	if diff := cmp.Diff([]string{"east tcp-80 10.1.0.1", "west tcp-80 10.2.0.1", "west metrics 10.2.0.1"}, routes); diff != "" {
 		t.Error(diff)
 	}
@@ -220,14 +224,17 @@ func TestObjects(t *testing.T) {
 	merged := Merge([]ClusterExport{clusterExport("east", 1, change), clusterExport("west", 2, change)})
 	object := merged.ServiceImport([]string{"10.96.0.9"})
 	object.UID = "1"
+
 	service := merged.Service(object)
 	if len(service.Name) > 63 || service.Spec.Ports[0].Port != 80 || service.OwnerReferences[0].Name != long {
 		t.Errorf("%+v", service)
 	}
+
 	slices := merged.EndpointSlices(object, "east", "west,far")
 	if len(slices) != 2 || slices[0].Name == slices[1].Name {
 		t.Fatalf("%d slices", len(slices))
 	}
+
 	for _, s := range slices {
 		own := s.Labels[mcs.LabelSourceCluster] == "east"
 		if s.Labels[mcs.LabelServiceName] != long || s.Labels[discoveryv1.LabelServiceName] != service.Name ||
@@ -236,10 +243,12 @@ func TestObjects(t *testing.T) {
 			t.Errorf("%+v", s.ObjectMeta)
 		}
 	}
+
 	merged.Spec.Type = mcs.Headless
 	if merged.Service(object).Spec.ClusterIP != corev1.ClusterIPNone {
 		t.Error("a headless import has an address")
 	}
+
 	names := map[string]bool{}
 	for _, s := range merged.EndpointSlices(object, "east", "") {
 		if byDNS := s.Labels[discoveryv1.LabelServiceName] == service.Name; byDNS == (s.Labels[mcs.LabelServiceName] != "") {
@@ -248,6 +257,7 @@ func TestObjects(t *testing.T) {
 			names[*s.Endpoints[0].Hostname] = true
 		}
 	}
+
 	if want := map[string]bool{HostName("10-1-0-1", "east"): true, HostName("10-1-0-1", "west"): true}; !maps.Equal(names, want) {
 		t.Errorf("hostnames %v, want %v", names, want)
 	}
@@ -276,6 +286,7 @@ func TestValidate(t *testing.T) {
 	if err := Validate(good); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, change := range map[string]func(*Export){
 		"no name":           func(e *Export) { e.Name = "" },
 		"a name with a dot": func(e *Export) { e.Name = "a.b" },
@@ -315,10 +326,12 @@ func TestValidate(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var bad Export
 			if err := json.Unmarshal(text, &bad); err != nil {
 				t.Fatal(err)
 			}
+
 			change(&bad)
 			if err := Validate(bad); !errors.Is(err, ErrInvalidExport) {
 				t.Errorf("%v, want %v", err, ErrInvalidExport)
@@ -345,6 +358,7 @@ func TestIncludesNamespace(t *testing.T) {
 			}
 		})
 	}
+
 	if !IsExportedTo("", "west") || !IsExportedTo(" far, west", "west") || IsExportedTo("far", "west") {
 		t.Error("want the peers in the annotation, or all peers if it is empty")
 	}

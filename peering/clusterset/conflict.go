@@ -76,9 +76,11 @@ func findConflict(exports []ClusterExport) *Conflict {
 				differing = append(differing, value(from))
 			}
 		}
+
 		if len(differing) == 0 {
 			continue
 		}
+
 		message := fmt.Sprintf("%s, the oldest export, is used; dropped: %s", value(oldest), firstFew(differing))
 		switch p.reason {
 		case mcs.ServiceExportReasonPortConflict:
@@ -87,9 +89,11 @@ func findConflict(exports []ClusterExport) *Conflict {
 			message = fmt.Sprintf("%s, the oldest export, against %s; each family is routed only to the clusters that have it",
 				value(oldest), firstFew(differing))
 		}
+
 		reasons = append(reasons, string(p.reason))
 		messages = append(messages, p.name+": "+message)
 	}
+
 	if reasons == nil {
 		return nil
 	}
@@ -116,6 +120,7 @@ func portOutcome(exports []ClusterExport) string {
 			}
 		}
 	}
+
 	outcome := "each port is routed only to the clusters that have its protocol and number"
 	if len(dropped) > 0 {
 		outcome += "; dropped: " + firstFew(dropped)
@@ -145,6 +150,7 @@ func portText(e Export) string {
 		}
 		out = append(out, text)
 	}
+
 	slices.Sort(out)
 	return strings.Join(out, ", ")
 }

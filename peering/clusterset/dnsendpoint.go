@@ -83,9 +83,11 @@ func Records(name, cluster string, to ExternalTarget, weight int, properties []P
 		}
 		targets[addressType] = append(targets[addressType], a.String())
 	}
+
 	if to.Host != "" {
 		targets["CNAME"] = []string{to.Host}
 	}
+
 	var out []Record
 	for _, addressType := range sortedKeys(targets) {
 		out = append(out, Record{
@@ -132,6 +134,7 @@ func RecordsOf(have *unstructured.Unstructured) []Record {
 	if have == nil {
 		return nil
 	}
+
 	fields, _, _ := unstructured.NestedMap(have.Object, "spec")
 	if runtime.DefaultUnstructuredConverter.FromUnstructured(fields, &spec) != nil {
 		return nil
@@ -147,6 +150,7 @@ func DNSEndpoint(owner *mcs.ServiceExport, records []Record) (*unstructured.Unst
 	if err != nil {
 		return nil, fmt.Errorf("encode DNS records of %s/%s: %w", owner.Namespace, owner.Name, err)
 	}
+
 	return &unstructured.Unstructured{Object: map[string]any{
 		"apiVersion": DNSEndpoints().GroupVersion().String(), "kind": "DNSEndpoint",
 		"metadata": map[string]any{

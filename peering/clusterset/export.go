@@ -95,6 +95,7 @@ func NewExport(export *mcs.ServiceExport, service *corev1.Service, endpoints []*
 		return Export{}, &Refusal{mcs.ServiceExportReasonInvalidServiceType,
 			"a Service of type ExternalName cannot be exported: create it in each cluster"}
 	}
+
 	spec := &service.Spec
 	e := Export{
 		Namespace: export.Namespace, Name: export.Name, Created: export.CreationTimestamp,
@@ -103,17 +104,21 @@ func NewExport(export *mcs.ServiceExport, service *corev1.Service, endpoints []*
 		SessionAffinityConfig: spec.SessionAffinityConfig,
 		InternalTrafficPolicy: spec.InternalTrafficPolicy, TrafficDistribution: spec.TrafficDistribution,
 	}
+
 	if spec.ClusterIP == corev1.ClusterIPNone {
 		e.Type = mcs.Headless
 	}
+
 	for _, p := range spec.Ports {
 		e.Ports = append(e.Ports, servicePort(p))
 	}
+
 	for _, s := range endpoints {
 		if s.AddressType != discoveryv1.AddressTypeFQDN {
 			e.Slices = append(e.Slices, Slice{Name: s.Name, AddressType: s.AddressType, Ports: s.Ports, Endpoints: s.Endpoints})
 		}
 	}
+
 	slices.SortFunc(e.Slices, func(a, b Slice) int { return strings.Compare(a.Name, b.Name) })
 	if names, _ := PublicNames(export); len(names) > 0 {
 		e.Public = CountReadyPods(e.Slices)
@@ -135,6 +140,7 @@ func (e Export) WithoutLocalFields() Export {
 		}
 		e.Slices[i].Endpoints = endpoints
 	}
+
 	return e
 }
 
@@ -152,12 +158,15 @@ func (e Export) Translate(translate func(netip.Addr) (netip.Addr, bool), unreach
 				endpoints = append(endpoints, to)
 			}
 		}
+
 		if unreachable {
 			endpoints = MarkNotReady(endpoints)
 		}
+
 		e.Slices[i].Endpoints = endpoints
 		e.Slices[i].Origins = origins
 	}
+
 	return e
 }
 
@@ -173,6 +182,7 @@ func translateAddresses(addresses []string, translate func(netip.Addr) (netip.Ad
 			origins[alias.String()] = addr.String()
 		}
 	}
+
 	return aliases
 }
 

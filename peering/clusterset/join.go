@@ -50,6 +50,7 @@ func SharingAnnotations(service *corev1.Service) map[string]string {
 			out[key] = strings.Clone(value[:min(len(value), maxValueBytes)])
 		}
 	}
+
 	return out
 }
 
@@ -109,6 +110,7 @@ func (p *sharingParser) read(from map[string]string, keys []string, supported ..
 		}
 		return value
 	}
+
 	return ""
 }
 
@@ -125,6 +127,7 @@ func parseJoin(value string) (join string, share int) {
 			return known, 0
 		}
 	}
+
 	if number, ok := strings.CutSuffix(value, "%"); ok {
 		if share, err := strconv.Atoi(strings.TrimSpace(number)); err == nil && share > 0 && share < 100 {
 			return JoinShare, share
@@ -144,6 +147,7 @@ func (i Import) JoinedSlices(service *corev1.Service, own string, local []*disco
 	if sharing.Join == "" || service.Spec.Type == corev1.ServiceTypeExternalName {
 		return nil
 	}
+
 	i.Slices = slices.DeleteFunc(i.remoteSlices(own), func(s ClusterSlice) bool { // a share must not count unusable endpoints
 		return service.Spec.ClusterIP != corev1.ClusterIPNone && len(s.Ports) > 0 &&
 			len(joinedPorts(s.Ports, i.Spec.Ports, service.Spec.Ports)) == 0
@@ -153,6 +157,7 @@ func (i Import) JoinedSlices(service *corev1.Service, own string, local []*disco
 	if sharing.Join == JoinShare && ready > 0 {
 		selected = selectRemoteEndpoints(i.Slices, local, sharing.Share)
 	}
+
 	hints := commonHints(local)
 	var out []*discoveryv1.EndpointSlice
 	for _, s := range i.Slices {
@@ -160,6 +165,7 @@ func (i Import) JoinedSlices(service *corev1.Service, own string, local []*disco
 		if sharing.Join == v1alpha1.JoinFallback && ready > 0 {
 			endpoints = MarkNotReady(endpoints)
 		}
+
 		endpoints = hints.apply(keepReady(endpoints, selected), s.Cluster)
 		out = append(out, &discoveryv1.EndpointSlice{
 			ObjectMeta: metav1.ObjectMeta{
@@ -173,6 +179,7 @@ func (i Import) JoinedSlices(service *corev1.Service, own string, local []*disco
 			AddressType: s.AddressType, Ports: joinedPorts(s.Ports, i.Spec.Ports, service.Spec.Ports), Endpoints: endpoints,
 		})
 	}
+
 	slices.SortFunc(out, func(a, b *discoveryv1.EndpointSlice) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }

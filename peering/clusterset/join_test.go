@@ -53,6 +53,7 @@ func TestJoinedSlices_ReadyRemoteEndpoints(t *testing.T) {
 				{"east", Slice{Name: "own", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: local[0].Endpoints}},
 				{"west", Slice{Name: "w", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: endpoints(2, row.remote, false)}},
 			}}
+
 			got := merged.JoinedSlices(service, "east", local)
 			if row.want < 0 {
 				if got != nil {
@@ -60,6 +61,7 @@ func TestJoinedSlices_ReadyRemoteEndpoints(t *testing.T) {
 				}
 				return
 			}
+
 			if len(got) != 1 || CountReady(got) != row.want || len(got[0].Endpoints) != row.remote {
 				t.Fatalf("%d of %d endpoints are ready, want %d", CountReady(got), len(got[0].Endpoints), row.want)
 			}
@@ -76,6 +78,7 @@ func TestJoinedSlices_TopologyHints(t *testing.T) {
 		Annotations: map[string]string{v1alpha1.AnnotationJoin: "Always"}}}
 	remote := endpoints(2, 2, false)
 	remote[1].Zone = nil
+
 	merged := Import{Name: "web", Slices: []ClusterSlice{{"west",
 		Slice{Name: "w", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: remote}}}}
 	for hinted, want := range map[bool][]string{true: {"a", "west"}, false: {"", ""}} {
@@ -89,11 +92,13 @@ func TestJoinedSlices_TopologyHints(t *testing.T) {
 				}
 				zones = append(zones, zone)
 			}
+
 			if diff := cmp.Diff(want, zones); diff != "" {
 				t.Errorf("local endpoints have hints: %t: %s", hinted, diff)
 			}
 		})
 	}
+
 	merged.Spec.TrafficDistribution = ptr.To(corev1.ServiceTrafficDistributionPreferClose)
 	for _, e := range merged.EndpointSlices(merged.ServiceImport(nil), "east", "")[0].Endpoints {
 		if e.Hints == nil {

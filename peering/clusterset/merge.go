@@ -41,6 +41,7 @@ func Merge(exports []ClusterExport) Import {
 		}
 		return strings.Compare(a.Cluster, b.Cluster)
 	})
+
 	oldest := exports[0].Export
 	ports := mergePorts(exports)
 	out := Import{
@@ -51,9 +52,11 @@ func Merge(exports []ClusterExport) Import {
 		},
 		Types: map[string]mcs.ServiceImportType{}, Conflict: findConflict(exports),
 	}
+
 	if oldest.SessionAffinity == corev1.ServiceAffinityClientIP {
 		out.Spec.SessionAffinityConfig = oldest.SessionAffinityConfig
 	}
+
 	for _, from := range exports {
 		out.Clusters = append(out.Clusters, from.Cluster)
 		out.Types[from.Cluster] = from.Export.Type
@@ -62,6 +65,7 @@ func Merge(exports []ClusterExport) Import {
 			out.Slices = append(out.Slices, ClusterSlice{from.Cluster, s})
 		}
 	}
+
 	slices.Sort(out.Clusters)
 	return out
 }

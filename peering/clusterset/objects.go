@@ -79,11 +79,13 @@ func (i Import) Service(owner *mcs.ServiceImport) *corev1.Service {
 			SessionAffinityConfig: i.Spec.SessionAffinityConfig, InternalTrafficPolicy: i.Spec.InternalTrafficPolicy,
 		},
 	}
+
 	policy := corev1.IPFamilyPolicyPreferDualStack
 	if len(i.Spec.IPFamilies) == 1 {
 		policy = corev1.IPFamilyPolicySingleStack
 		out.Spec.IPFamilies = i.Spec.IPFamilies
 	}
+
 	out.Spec.IPFamilyPolicy = &policy
 	if i.Spec.Type == mcs.Headless {
 		out.Spec.ClusterIP = corev1.ClusterIPNone
@@ -91,6 +93,7 @@ func (i Import) Service(owner *mcs.ServiceImport) *corev1.Service {
 		out.Spec.SessionAffinity = corev1.ServiceAffinityNone
 		out.Spec.SessionAffinityConfig = nil
 	}
+
 	for _, p := range i.Spec.Ports {
 		out.Spec.Ports = append(out.Spec.Ports,
 			corev1.ServicePort{Name: p.Name, Protocol: p.Protocol, AppProtocol: p.AppProtocol, Port: p.Port})
@@ -107,6 +110,7 @@ func (i Import) EndpointSlices(owner *mcs.ServiceImport, own, exportedTo string)
 		if len(s.Endpoints) == 0 {
 			continue
 		}
+
 		labels := i.labels()
 		labels[mcs.LabelSourceCluster] = s.Cluster
 		labels[discoveryv1.LabelManagedBy] = v1alpha1.ManagedByExchange
@@ -119,6 +123,7 @@ func (i Import) EndpointSlices(owner *mcs.ServiceImport, own, exportedTo string)
 		} else {
 			labels[discoveryv1.LabelServiceName] = ServiceName(i.Name)
 		}
+
 		slice := &discoveryv1.EndpointSlice{
 			ObjectMeta: metav1.ObjectMeta{
 				Namespace: i.Namespace, Name: ServiceName(i.Name) + "-" + hash(s.Cluster, s.Name), Labels: labels,
@@ -126,14 +131,17 @@ func (i Import) EndpointSlices(owner *mcs.ServiceImport, own, exportedTo string)
 			},
 			AddressType: s.AddressType, Ports: s.Ports, Endpoints: hints.apply(s.Endpoints, s.Cluster),
 		}
+
 		slice.Annotations = map[string]string{v1alpha1.AnnotationExchanged: s.Name}
 		if s.Cluster == own && exportedTo != "" {
 			slice.Annotations[v1alpha1.AnnotationExportedTo] = exportedTo
 		}
+
 		out = append(out, slice)
 		if i.Spec.Type != mcs.Headless {
 			continue
 		}
+
 		setHostnames(slice.Endpoints, s.Origins)
 		named := i.hostnameSlice(slice, s)
 		if s.Cluster == own && i.Types[own] == mcs.ClusterSetIP {
@@ -142,6 +150,7 @@ func (i Import) EndpointSlices(owner *mcs.ServiceImport, own, exportedTo string)
 		}
 		out = append(out, named)
 	}
+
 	slices.SortFunc(out, func(a, b *discoveryv1.EndpointSlice) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }
@@ -176,6 +185,7 @@ func (i Import) hostnameSlice(slice *discoveryv1.EndpointSlice, from ClusterSlic
 		},
 		AddressType: slice.AddressType, Ports: slice.Ports, Endpoints: slices.Clone(slice.Endpoints),
 	}
+
 	for n := range out.Endpoints {
 		e := &out.Endpoints[n]
 		e.Hostname = ptr.To(HostName(*e.Hostname, from.Cluster))

@@ -40,9 +40,11 @@ func mergePorts(exports []ClusterExport) []mcs.ServicePort {
 			}
 		}
 	}
+
 	if len(out) < 2 {
 		return out
 	}
+
 	for i := range out { // only a single port may be unnamed
 		for n := 0; out[i].Name == ""; n++ {
 			name := generatedName(out[i])
@@ -54,6 +56,7 @@ func mergePorts(exports []ClusterExport) []mcs.ServicePort {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -95,6 +98,7 @@ func importedPorts(ports []discoveryv1.EndpointPort, exported, imported []mcs.Se
 			exported = append(exported, dropped)
 		}
 	}
+
 	var out []discoveryv1.EndpointPort
 	for _, p := range exported {
 		if name, ok := slicePortName(p, imported); ok {

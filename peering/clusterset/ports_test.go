@@ -82,9 +82,11 @@ func TestJoinedSlices_DroppedPort(t *testing.T) {
 			t.Errorf("backends (-want +got): %s", diff)
 		}
 	}
+
 	if PortsDropped(merged.Spec, merged.Slices[0].Ports) || !PortsDropped(merged.Spec, merged.Slices[1].Ports) {
 		t.Error("want the ports of north dropped, and not those of west")
 	}
+
 	for number, want := range map[int32]int{80: 0, 8080: 0, 443: 1} {
 		t.Run(fmt.Sprint(number), func(t *testing.T) {
 			if got := merged.JoinWarnings(joinedService("http", number), "home"); len(got) != want {

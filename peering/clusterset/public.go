@@ -61,9 +61,11 @@ func ExternalTargetOf(name string, service *corev1.Service, ingresses []*network
 	for _, i := range service.Status.LoadBalancer.Ingress {
 		candidates = append(candidates, i.IP, i.Hostname)
 	}
+
 	if out := parseTarget(name, candidates); out.Host != "" || len(out.Addresses) > 0 {
 		return out
 	}
+
 	candidates = nil
 	for _, ingress := range ingresses {
 		if !routesTo(ingress, name, service.Name) {
@@ -73,6 +75,7 @@ func ExternalTargetOf(name string, service *corev1.Service, ingresses []*network
 			candidates = append(candidates, i.IP, i.Hostname)
 		}
 	}
+
 	return parseTarget(name, candidates)
 }
 
@@ -88,6 +91,7 @@ func parseTarget(name string, candidates []string) ExternalTarget {
 			hosts = append(hosts, host)
 		}
 	}
+
 	slices.SortFunc(out.Addresses, netip.Addr.Compare)
 	out.Addresses = slices.Compact(out.Addresses)
 	if len(out.Addresses) == 0 && len(hosts) > 0 {
@@ -109,6 +113,7 @@ func routesTo(ingress *networkingv1.Ingress, name, service string) bool {
 			return true
 		}
 	}
+
 	return isService(ingress.Spec.DefaultBackend)
 }
 
@@ -127,6 +132,7 @@ func Backends(ingress *networkingv1.Ingress) []string {
 			out = append(out, b.Service.Name)
 		}
 	}
+
 	add(ingress.Spec.DefaultBackend)
 	for _, rule := range ingress.Spec.Rules {
 		if rule.HTTP != nil {
@@ -151,6 +157,7 @@ func CountReadyPods(all []Slice) int {
 		}
 		largest = max(largest, count[s.AddressType])
 	}
+
 	return largest
 }
 

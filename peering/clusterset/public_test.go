@@ -75,11 +75,13 @@ func TestExternalTargetOf(t *testing.T) {
 			Status: networkingv1.IngressStatus{LoadBalancer: networkingv1.IngressLoadBalancerStatus{Ingress: []networkingv1.IngressLoadBalancerIngress{{IP: "192.0.2.9"}}}},
 		}}
 	}
+
 	clusterIP := balancer()
 	byDefault := ingress("other.example.com")
 	byDefault[0].Spec.DefaultBackend = &backend
 	external := balancer()
 	external.Spec.ExternalIPs = []string{"198.51.100.1"}
+
 	for name, row := range map[string]struct {
 		service   *corev1.Service
 		ingresses []*networkingv1.Ingress
@@ -115,6 +117,7 @@ func TestExternalTargetOf(t *testing.T) {
 			}
 		})
 	}
+
 	if got := Backends(byDefault[0]); !slices.Equal(got, []string{"web"}) {
 		t.Errorf("backends %q, want web", got)
 	}
@@ -156,6 +159,7 @@ func TestPublicEndpoints(t *testing.T) {
 	}}
 	second := slice.DeepCopy()
 	second.AddressType = discoveryv1.AddressTypeIPv6
+
 	service := &corev1.Service{Spec: corev1.ServiceSpec{ClusterIP: "10.96.0.1"}}
 	home, _ := NewExport(annotatedExport(v1alpha1.AnnotationDNSName, "shop.example.com"), service,
 		[]*discoveryv1.EndpointSlice{slice, second})
@@ -174,6 +178,7 @@ func TestRecords(t *testing.T) {
 	}
 	both := to(corev1.ServiceSpec{ExternalIPs: []string{"192.0.2.1", "2001:db8::1"}})
 	health := []Property{{"aws/health-check-id", "7"}}
+
 	have := Records("shop.example.com", "east", both, 3, health)
 	want := []Record{
 		{"shop.example.com", "A", []string{"192.0.2.1"}, "east", 30, []Property{{"aws/weight", "3"}, health[0]}},
@@ -182,6 +187,7 @@ func TestRecords(t *testing.T) {
 	if diff := cmp.Diff(want, have); diff != "" {
 		t.Error(diff)
 	}
+
 	object, err := DNSEndpoint(annotatedExport("a", "b"), have)
 	if err != nil {
 		t.Fatal(err)
@@ -193,6 +199,7 @@ func TestRecords(t *testing.T) {
 		host[0].RecordType != "CNAME" {
 		t.Errorf("%+v", host)
 	}
+
 	for name, row := range map[string]struct {
 		next []Record
 		wait bool

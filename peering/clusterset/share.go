@@ -21,6 +21,7 @@ func selectRemoteEndpoints(remote []ClusterSlice, local []*discoveryv1.EndpointS
 				localReady += len(readyEndpoints(s.Endpoints))
 			}
 		}
+
 		for _, s := range remote {
 			if s.AddressType != family {
 				continue
@@ -29,12 +30,14 @@ func selectRemoteEndpoints(remote []ClusterSlice, local []*discoveryv1.EndpointS
 				candidates[e.Addresses[0]] = hash(e.Addresses[0])
 			}
 		}
+
 		list := sortedKeys(candidates)
 		slices.SortStableFunc(list, func(a, b string) int { return strings.Compare(candidates[a], candidates[b]) })
 		for _, a := range list[:min(len(list), remoteCountForShare(localReady, percent))] {
 			out[a] = true
 		}
 	}
+
 	return out
 }
 
@@ -91,10 +94,12 @@ func (h topologyHints) apply(endpoints []discoveryv1.Endpoint, cluster string) [
 		if !h.zones && !h.nodes {
 			continue
 		}
+
 		out[i].Hints = &discoveryv1.EndpointHints{}
 		if h.nodes {
 			out[i].Hints.ForNodes = []discoveryv1.ForNode{{Name: cluster}}
 		}
+
 		if h.zones {
 			zone := cluster
 			if out[i].Zone != nil && *out[i].Zone != "" {
@@ -103,5 +108,6 @@ func (h topologyHints) apply(endpoints []discoveryv1.Endpoint, cluster string) [
 			out[i].Hints.ForZones = []discoveryv1.ForZone{{Name: zone}}
 		}
 	}
+
 	return out
 }

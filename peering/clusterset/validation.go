@@ -56,17 +56,21 @@ func Validate(e Export) error {
 	case len(e.Ports) > maxPorts:
 		return invalidExportf("%d ports", len(e.Ports))
 	}
+
 	if err := validateRouting(e); err != nil {
 		return err
 	}
+
 	for i, p := range e.Ports {
 		if err := validatePort(p, e.Ports[:i]); err != nil {
 			return err
 		}
 	}
+
 	if err := validateMetadata(e); err != nil {
 		return err
 	}
+
 	for _, family := range e.IPFamilies {
 		if family != corev1.IPv4Protocol && family != corev1.IPv6Protocol {
 			return invalidExportf("IP family %q", family)
@@ -96,6 +100,7 @@ func validateMetadata(e Export) error {
 			return invalidExportf("label %q", key)
 		}
 	}
+
 	size := 0
 	for key, value := range e.Annotations {
 		size += len(key) + len(value)
@@ -121,6 +126,7 @@ func validatePort(p mcs.ServicePort, before []mcs.ServicePort) error {
 	case slices.ContainsFunc(before, func(o mcs.ServicePort) bool { return o.Name == p.Name || sameNumber(o, p) }):
 		return fmt.Errorf("%w: duplicate port %d/%s", ErrInvalidExport, p.Port, p.Protocol)
 	}
+
 	return nil
 }
 
@@ -180,6 +186,7 @@ func validateSlicePorts(s Slice) error {
 		}
 		names.Insert(name)
 	}
+
 	return nil
 }
 
@@ -193,6 +200,7 @@ func validateEndpoint(e discoveryv1.Endpoint, addressType discoveryv1.AddressTyp
 	if len(e.Addresses) == 0 || len(e.Addresses) > maxAddresses {
 		return fmt.Errorf("%w: an endpoint with %d addresses", ErrInvalidExport, len(e.Addresses))
 	}
+
 	for _, text := range e.Addresses {
 		if a, err := netip.ParseAddr(text); err != nil || a.Is4In6() || a.Zone() != "" ||
 			a.Is4() != (addressType == discoveryv1.AddressTypeIPv4) {

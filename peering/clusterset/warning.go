@@ -65,6 +65,7 @@ func ExportWarnings(export *mcs.ServiceExport, imported mcs.ServiceImportSpec, p
 			fmt.Sprintf("the annotation %s names %q, but no Peering of that name exchanges the Services of namespace %s: %s",
 				v1alpha1.AnnotationExportTo, abbreviate(strings.Join(unknown, ", ")), export.Namespace, advice)})
 	}
+
 	if export.Annotations[v1alpha1.AnnotationDNSProperties] != "" && len(splitList(export.Annotations[v1alpha1.AnnotationDNSName])) == 0 {
 		out = append(out, Warning{ReasonUnsupportedValue, fmt.Sprintf("the annotation %s has no effect without a public name: set %s",
 			v1alpha1.AnnotationDNSProperties, v1alpha1.AnnotationDNSName)})
@@ -87,6 +88,7 @@ func ServiceWarnings(service *corev1.Service) []Warning {
 		warnings = append(warnings, Warning{ReasonTrafficPolicyLocal,
 			"the Service has internalTrafficPolicy: Local, so it does not route to other clusters: set internalTrafficPolicy: Cluster"})
 	}
+
 	return warnings
 }
 
@@ -103,6 +105,7 @@ func (i Import) JoinWarnings(service *corev1.Service, own string) []Warning {
 	if SharingOf(service).Join == "" || len(remote) == 0 || service.Spec.ClusterIP == corev1.ClusterIPNone {
 		return nil
 	}
+
 	var missing []string
 	for _, p := range service.Spec.Ports {
 		if !slices.ContainsFunc(remote,
@@ -110,9 +113,11 @@ func (i Import) JoinWarnings(service *corev1.Service, own string) []Warning {
 			missing = append(missing, numberText(servicePort(p)))
 		}
 	}
+
 	if len(missing) == 0 {
 		return nil
 	}
+
 	return []Warning{{ReasonPortNotExported, fmt.Sprintf("no other cluster serves port %s, so it is routed only to this cluster: "+
 		"use the same protocol and port number in all clusters", abbreviate(strings.Join(missing, ", ")))}}
 }

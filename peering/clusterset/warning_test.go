@@ -47,6 +47,7 @@ func TestServiceWarnings(t *testing.T) {
 			if got := SharingOf(service); got != row.want {
 				t.Errorf("sharing %+v, want %+v", got, row.want)
 			}
+
 			got := ServiceWarnings(service)
 			if (row.warning == "" && len(got) > 0) ||
 				(row.warning != "" && (len(got) != 1 || !strings.HasPrefix(got[0].Message, row.warning))) {
@@ -73,6 +74,7 @@ func TestEndpointSlices_Hostnames(t *testing.T) {
 				e.Slices = []Slice{slice("a", address, "http", 80)}
 			})
 			west.Export = west.Export.Translate(alias, false)
+
 			merged := Merge([]ClusterExport{west})
 			got := map[string]string{}
 			for _, s := range merged.EndpointSlices(merged.ServiceImport(nil), "east", "") {
@@ -81,11 +83,13 @@ func TestEndpointSlices_Hostnames(t *testing.T) {
 					t.Errorf("slice %s belongs to the Service %q", s.Name, service)
 				}
 			}
+
 			if diff := cmp.Diff(map[string]string{"west": want, "": HostName(want, "west")}, got); diff != "" {
 				t.Errorf("hostnames (-want +got): %s", diff)
 			}
 		})
 	}
+
 	if IsDerived("derived-data") || IsDerived("derived-cafe") {
 		t.Error("a user's Service counts as derived")
 	}

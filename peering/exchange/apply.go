@@ -58,6 +58,7 @@ func (e *Exchange) apply(ctx context.Context, want desiredImport, have *mcs.Serv
 	if !exists || ns.Status.Phase == corev1.NamespaceTerminating {
 		return nil // Services are imported only into existing namespaces
 	}
+
 	imports := e.mcs.ServiceImports(want.Namespace)
 	if have == nil {
 		created, err := imports.Create(ctx, want.ServiceImport(nil), createOptions())
@@ -66,9 +67,11 @@ func (e *Exchange) apply(ctx context.Context, want desiredImport, have *mcs.Serv
 		}
 		have = created
 	}
+
 	if !isImportObject(have) {
 		return fmt.Errorf("ServiceImport %s/%s: %w", want.Namespace, want.Name, errNotOwned)
 	}
+
 	service, unsupportedFamily, err := e.applyService(ctx, want.Import, have)
 	if err == nil {
 		have, err = e.applyImport(ctx, want.Import, have, service)
@@ -85,10 +88,12 @@ func isPermanentError(err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		return slices.ContainsFunc(joined.Unwrap(), isPermanentError)
 	}
+
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) {
 		return errors.Is(err, errNotOwned)
 	}
+
 	stale := apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || apierrors.IsNotFound(err) ||
 		apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause)
 	overloaded := apierrors.IsTooManyRequests(err) || apierrors.IsServiceUnavailable(err) || apierrors.IsTimeout(err) ||
@@ -104,14 +109,17 @@ func (e *Exchange) applyImport(ctx context.Context, want clusterset.Import, have
 		ips = service.Spec.ClusterIPs
 		want.Spec.IPFamilies = service.Spec.IPFamilies
 	}
+
 	wanted := want.ServiceImport(ips)
 	if maps.Equal(wanted.Labels, have.Labels) && maps.Equal(wanted.Annotations, have.Annotations) && equal(wanted.Spec, have.Spec) {
 		return have, nil
 	}
+
 	changed := have.DeepCopy()
 	changed.Labels = wanted.Labels
 	changed.Annotations = wanted.Annotations
 	changed.Spec = wanted.Spec
+
 	updated, err := e.mcs.ServiceImports(want.Namespace).Update(ctx, changed, updateOptions())
 	if err != nil {
 		return have, fmt.Errorf("update ServiceImport %s/%s: %w", want.Namespace, want.Name, err)
@@ -142,6 +150,7 @@ func (e *Exchange) applyService(ctx context.Context, want clusterset.Import,
 		}
 		return created, false, nil
 	}
+
 	changed := have.DeepCopy()
 	changed.OwnerReferences = wanted.OwnerReferences
 	changed.Spec.Ports = wanted.Spec.Ports
@@ -151,10 +160,12 @@ func (e *Exchange) applyService(ctx context.Context, want clusterset.Import,
 	if len(want.Spec.IPFamilies) > 1 {
 		changed.Spec.IPFamilyPolicy = wanted.Spec.IPFamilyPolicy
 	}
+
 	setServiceDefaults(&changed.Spec)
 	if equal(changed.Spec, have.Spec) && slices.EqualFunc(changed.OwnerReferences, have.OwnerReferences, sameOwner) {
 		return have, false, nil
 	}
+
 	updated, err := services.Update(ctx, changed, updateOptions())
 	if err != nil {
 		return nil, false, fmt.Errorf("update Service %s/%s: %w", want.Namespace, name, err)
@@ -167,10 +178,12 @@ func setServiceDefaults(spec *corev1.ServiceSpec) {
 	if spec.InternalTrafficPolicy == nil {
 		spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyCluster)
 	}
+
 	spec.Ports = slices.Clone(spec.Ports)
 	for i := range spec.Ports {
 		spec.Ports[i].TargetPort.IntVal = spec.Ports[i].Port
 	}
+
 	if spec.SessionAffinity != corev1.ServiceAffinityClientIP {
 		spec.SessionAffinityConfig = nil
 		return
@@ -195,6 +208,7 @@ func (e *Exchange) writeSlices(ctx context.Context, namespace string, have, want
 	for _, s := range want {
 		families[s.Name] = s.AddressType
 	}
+
 	var errs []error
 	kept := map[string]*discoveryv1.EndpointSlice{}
 	for _, s := range have {
@@ -204,6 +218,7 @@ func (e *Exchange) writeSlices(ctx context.Context, namespace string, have, want
 			errs = append(errs, fmt.Errorf("delete EndpointSlice %s/%s: %w", s.Namespace, s.Name, err))
 		}
 	}
+
 	for _, s := range want {
 		var err error
 		switch have := kept[s.Name]; {
@@ -217,6 +232,7 @@ func (e *Exchange) writeSlices(ctx context.Context, namespace string, have, want
 			errs = append(errs, fmt.Errorf("write EndpointSlice %s/%s: %w", s.Namespace, s.Name, err))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -250,6 +266,7 @@ func (e *Exchange) readyCondition(want desiredImport, unsupportedFamily bool, re
 		ready.Reason = clusterset.ReasonNoReadyEndpoints
 		ready.Message = "no ready endpoint serves the import: run spillway explain service/" + want.Name + " -n " + want.Namespace
 	}
+
 	return ready
 }
 
@@ -261,6 +278,7 @@ func (e *Exchange) applyStatus(ctx context.Context, want desiredImport, have *mc
 	for _, c := range want.Clusters {
 		changed.Status.Clusters = append(changed.Status.Clusters, mcs.ClusterStatus{Cluster: c})
 	}
+
 	meta.SetStatusCondition(&changed.Status.Conditions, ready)
 	if len(want.truncated) == 0 {
 		meta.RemoveStatusCondition(&changed.Status.Conditions, v1alpha1.ConditionExportComplete)
@@ -272,6 +290,7 @@ func (e *Exchange) applyStatus(ctx context.Context, want desiredImport, have *mc
 				strings.Join(want.truncated, ", "), limit.Slices, limit.Addresses),
 		})
 	}
+
 	if equal(changed.Status, have.Status) {
 		return nil
 	}
@@ -286,6 +305,7 @@ func (e *Exchange) deleteImport(ctx context.Context, have *mcs.ServiceImport) er
 	if have == nil || !isImportObject(have) {
 		return nil
 	}
+
 	err := e.applySlices(ctx, clusterset.Import{Namespace: have.Namespace, Name: have.Name}, have, "")
 	if service, ok := e.services.Get(have.Namespace, clusterset.ServiceName(have.Name)); ok && isImportObject(service) {
 		if deleteErr := ignore(e.cfg.Client.CoreV1().Services(have.Namespace).Delete(ctx, service.Name,
@@ -299,5 +319,6 @@ func (e *Exchange) deleteImport(ctx context.Context, have *mcs.ServiceImport) er
 	if err := ignore(e.mcs.ServiceImports(have.Namespace).Delete(ctx, have.Name, deleteOptions(have)), apierrors.IsNotFound); err != nil {
 		return fmt.Errorf("delete ServiceImport %s/%s: %w", have.Namespace, have.Name, err)
 	}
+
 	return nil
 }

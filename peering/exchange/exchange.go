@@ -85,10 +85,12 @@ func New(cfg Config) (*Exchange, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create Multi-Cluster Services client: %w", err)
 	}
+
 	dns, err := dynamic.NewForConfig(cfg.REST)
 	if err != nil {
 		return nil, fmt.Errorf("create DNSEndpoint client: %w", err)
 	}
+
 	e := newExchange(cfg, client)
 	e.publisher = newPublisher(e, dns)
 	return e, nil
@@ -104,6 +106,7 @@ func newExchange(cfg Config, client mcsclient.MulticlusterV1beta1Interface) *Exc
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
 		Changed:  func(before, now *mcs.ServiceExport) { e.enqueue(cmp.Or(now, before)) },
 	})
+
 	e.imports = informer.New(informer.Options[*mcs.ServiceImport]{
 		Name: "serviceimports", ListWatch: informer.IfServed(informer.ListWatch(client, client.ServiceImports(metav1.NamespaceAll), nil)),
 		Changed: func(before, now *mcs.ServiceImport) { e.enqueue(cmp.Or(now, before)) },
@@ -128,6 +131,7 @@ func (e *Exchange) initObjectCaches() {
 			e.enqueueIfExchanged(o, o.Name)
 		},
 	})
+
 	e.endpoints = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
 		Name: "endpoints to exchange", ListWatch: informer.ListWatch(e.cfg.Client, discovery.EndpointSlices(metav1.NamespaceAll), nil),
 		Trim: e.trimSlice, PageSize: informer.UserPageSize,
@@ -146,6 +150,7 @@ func (e *Exchange) initObjectCaches() {
 			e.enqueueIfExchanged(o, o.Labels[discoveryv1.LabelServiceName])
 		},
 	})
+
 	e.namespaces = informer.New(informer.Options[*corev1.Namespace]{
 		Name: "namespaces to exchange", ListWatch: informer.ListWatch(e.cfg.Client, core.Namespaces(), nil),
 		Trim: trimNamespace,
@@ -199,6 +204,7 @@ func (e *Exchange) enqueueNamespace(name string) {
 	for _, o := range e.exports.Index(cache.NamespaceIndex, name) {
 		e.enqueue(o)
 	}
+
 	for _, syncer := range e.peerSyncers() {
 		for _, key := range syncer.keys() {
 			if key.Namespace == name {
@@ -218,12 +224,14 @@ func (e *Exchange) Run(ctx context.Context) {
 		syncer.start(ctx)
 	}
 	e.mu.Unlock()
+
 	loop.RunAll(ctx, e.exports.Run, e.imports.Run, e.publisher.run, e.runObjectCaches, loop.Workers[types.NamespacedName]{
 		Queue: e.queue, Count: workers, Synced: e.hasSynced, Reconcile: e.reconcile,
 		OnError: func(key types.NamespacedName, retries int, err error) {
 			e.cfg.Log.Debug("failed to sync exchanged Service", zap.Stringer("service", key), zap.Int("attempt", retries), zap.Error(err))
 		},
 	}.Run)
+
 	for _, syncer := range e.peerSyncers() {
 		syncer.close()
 	}
@@ -237,8 +245,10 @@ func (e *Exchange) runObjectCaches(ctx context.Context) {
 		return
 	case <-e.started:
 	}
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { e.namespaces.Run(ctx) })
 	select {
 	case <-ctx.Done():

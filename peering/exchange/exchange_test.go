@@ -66,6 +66,7 @@ func peerMessage(t *testing.T, namespace string) *corev1.ConfigMap {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "spillway-tenant-west", Name: messageName(key, v1alpha1.ExchangeConsumer),
@@ -114,10 +115,12 @@ func (f *fixture) expectImports(what string, want ...string) {
 		if err != nil {
 			return false, err
 		}
+
 		got = nil
 		for _, o := range list.Items {
 			got = append(got, o.Namespace)
 		}
+
 		slices.Sort(got)
 		return slices.Equal(got, want), nil
 	})
@@ -172,9 +175,11 @@ func TestExchange_Tenants(t *testing.T) {
 			Spec: corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
 		}
 	}
+
 	f := newFixture(t, peerMessage(t, "guests"), peerMessage(t, "shop"), global("guests"), global("shop"))
 	e, stop := f.start()
 	defer stop()
+
 	e.Set(f.peer(nil))
 	f.expectImports("remote and local exports", "shop", "shop") // west's web and the local db
 	exports, err := f.mcsClient.ServiceExports("").List(t.Context(), metav1.ListOptions{})

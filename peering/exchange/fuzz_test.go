@@ -81,6 +81,7 @@ func FuzzMessage(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	own := exportOf("web", 1, 1)
 	own.Created = metav1.Unix(2000, 0)
 	own.Slices[0].Ports = []discoveryv1.EndpointPort{{Port: ptr.To[int32](8080)}}
@@ -94,6 +95,7 @@ func FuzzMessage(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		theirs, _ = theirs.Translate(aliases.Map, false).Truncate(clusterset.MaxSize())
 		for _, all := range [][]clusterset.ClusterExport{{{Cluster: "west", Export: theirs}},
 			{{Cluster: "west", Export: theirs}, {Cluster: "own", Export: own}}} {
@@ -102,6 +104,7 @@ func FuzzMessage(f *testing.F) {
 			imported.UID = "2"
 			checkMeta(t, &imported.ObjectMeta)
 			checkService(t, merged.Service(imported))
+
 			names := sets.New[string]()
 			for _, s := range slices.Concat(merged.EndpointSlices(imported, "own", "west"), merged.JoinedSlices(service, "own", local)) {
 				if names.Has(s.Name) {
@@ -111,6 +114,7 @@ func FuzzMessage(f *testing.F) {
 				checkSlice(t, s)
 				checkOpened(t, s)
 			}
+
 			if errs := metavalidation.ValidateCondition(stamped(conflictCondition(merged.Conflict)),
 				field.NewPath("conflict")); len(errs) > 0 {
 				t.Error(errs)
@@ -138,6 +142,7 @@ func checkService(t *testing.T, s *corev1.Service) {
 	if len(s.Spec.Ports) == 0 && !isHeadless(s) {
 		t.Error("a Service with an address has no ports")
 	}
+
 	names := sets.New[string]()
 	numbers := sets.New[corev1.ServicePort]()
 	for _, p := range s.Spec.Ports {
@@ -149,6 +154,7 @@ func checkService(t *testing.T, s *corev1.Service) {
 		names.Insert(p.Name)
 		numbers.Insert(number)
 	}
+
 	if s.Spec.SessionAffinity != corev1.ServiceAffinityClientIP && s.Spec.SessionAffinityConfig != nil {
 		t.Error("a Service without session affinity configures it")
 	}
@@ -163,11 +169,13 @@ func checkSlice(t *testing.T, s *discoveryv1.EndpointSlice) {
 		}
 		names.Insert(*p.Name)
 	}
+
 	for _, e := range s.Endpoints {
 		if len(e.Addresses) == 0 || len(e.Addresses) > 100 || e.NodeName != nil || e.TargetRef != nil ||
 			(e.Hostname != nil && len(validation.IsDNS1123Label(*e.Hostname)) > 0) {
 			t.Errorf("invalid endpoint %+v", e)
 		}
+
 		for _, text := range e.Addresses {
 			if a, err := netip.ParseAddr(text); err != nil || a.Zone() != "" || a.Is4In6() ||
 				a.Is4() != (s.AddressType == discoveryv1.AddressTypeIPv4) {

@@ -45,5 +45,6 @@ func (e *Exchange) syncImpliedExport(ctx context.Context, key types.NamespacedNa
 	if err != nil {
 		return false, fmt.Errorf("write ServiceExport %s: %w", key, err)
 	}
+
 	return true, nil
 }

@@ -73,11 +73,13 @@ type quotaResult struct {
 func (q *importQuota) update(key types.NamespacedName, offered bool, invalid error, limit int) quotaResult {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	before := q.refused[key]
 	had := q.admitted[key]
 	delete(q.admitted, key)
 	delete(q.waiting, key)
 	delete(q.refused, key)
+
 	switch {
 	case !offered:
 	case invalid != nil:
@@ -88,6 +90,7 @@ func (q *importQuota) update(key types.NamespacedName, offered bool, invalid err
 		q.waiting[key] = true
 		q.refused[key] = fmt.Sprintf("the limit of %d imports from this peer is reached: raise spec.services.maxImports, or export fewer Services there", limit)
 	}
+
 	result := quotaResult{admitted: q.admitted[key], changed: before != q.refused[key]}
 	if len(q.admitted) < limit {
 		for next := range q.waiting {
@@ -114,6 +117,7 @@ func (q *importQuota) setFailure(key types.NamespacedName, reason string) (chang
 func (q *importQuota) refusals() (names []string, reason string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	reasons := maps.Clone(q.failed)
 	maps.Copy(reasons, q.refused)
 	keys := slices.SortedFunc(maps.Keys(reasons), func(a, b types.NamespacedName) int {
@@ -122,6 +126,7 @@ func (q *importQuota) refusals() (names []string, reason string) {
 	if len(keys) == 0 {
 		return nil, ""
 	}
+
 	for _, key := range keys {
 		names = append(names, key.String())
 	}
@@ -134,9 +139,11 @@ func (e *Exchange) Refusals(peer string) string {
 	e.mu.Lock()
 	m := e.peers[peer]
 	e.mu.Unlock()
+
 	if m == nil {
 		return ""
 	}
+
 	names, reason := m.quota.refusals()
 	if len(names) == 0 {
 		return ""
@@ -177,11 +184,13 @@ func (b *cacheBudget) trim(c *corev1.ConfigMap) {
 	if len(service) > 2*validation.DNS1123LabelMaxLength+1 {
 		service = ""
 	}
+
 	*c = corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
 		Namespace: c.Namespace, Name: c.Name, UID: c.UID, ResourceVersion: c.ResourceVersion,
 		Labels:      map[string]string{v1alpha1.LabelExchange: c.Labels[v1alpha1.LabelExchange]},
 		Annotations: map[string]string{v1alpha1.AnnotationExchanged: service},
 	}}
+
 	kept := map[string]string{}
 	size := messageSize{theirs: c.Labels[v1alpha1.LabelExchange] == b.theirs}
 	for _, key := range []string{exportKey, missingKey, refusedKey} {
@@ -190,6 +199,7 @@ func (b *cacheBudget) trim(c *corev1.ConfigMap) {
 			size.bytes = size.bytes + len(value)
 		}
 	}
+
 	if size.bytes > 0 && b.used[size.theirs]+size.bytes <= maxCachedBytes {
 		c.Data = kept
 		b.sizes[c.Name] = size

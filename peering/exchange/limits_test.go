@@ -84,6 +84,7 @@ func (f *fixture) write(side string, export clusterset.Export) {
 	c.Labels[v1alpha1.LabelExchange] = side
 	c.Annotations[v1alpha1.AnnotationExchanged] = inShop(export.Name).String()
 	c.Data[exportKey] = string(text)
+
 	configMaps := f.core.CoreV1().ConfigMaps(f.place.Namespace)
 	if _, err = configMaps.Create(f.Context(), c, metav1.CreateOptions{}); apierrors.IsAlreadyExists(err) {
 		_, err = configMaps.Update(f.Context(), c, metav1.UpdateOptions{})
@@ -120,6 +121,7 @@ func (f *fixture) imported(name, cluster string) func() string {
 			LabelSelector: mcs.LabelServiceName + "=" + name + "," + mcs.LabelSourceCluster + "=" + cluster,
 		})
 		f.must(nil, err)
+
 		var size clusterset.Size
 		var peers []string
 		for _, s := range list.Items {
@@ -203,10 +205,12 @@ func TestExchange_RefusedWrite(t *testing.T) {
 				return ok && refusing.Load() &&
 					refuses(write.GetObject()), nil, apierrors.NewInvalid(schema.GroupKind{Kind: "Object"}, "refused", nil)
 			})
+
 			f.export("web")
 			f.addSlice("web", 0, 1)
 			e, stop := f.start()
 			defer stop()
+
 			e.Set(f.peer(nil))
 			f.expect("our endpoints", "open to [west]", f.imported("web", "id-own"))
 			refusing.Store(true)
@@ -214,6 +218,7 @@ func TestExchange_RefusedWrite(t *testing.T) {
 			theirs.Ports[0].Port = 81
 			f.write(v1alpha1.ExchangeConsumer, theirs)
 			f.expect("the import", "False Pending", f.importCondition("web", string(mcs.ServiceImportConditionReady)))
+
 			want := map[string]string{"one slice of the peer": "<7 slices", "the Service": "<8 slices"}[name]
 			f.expect("the peer's other endpoints", want, f.imported("web", "id-west"))
 			f.must(nil, f.mcsClient.ServiceExports("shop").Delete(t.Context(), "web", metav1.DeleteOptions{}))
@@ -231,8 +236,10 @@ func TestExchange_RevokesDespiteErrors(t *testing.T) {
 	})
 	f.export("web")
 	f.addSlice("web", 0, 1)
+
 	e, stop := f.start()
 	defer stop()
+
 	e.Set(f.peer(nil))
 	f.expect("our endpoints", "open to [west]", f.imported("web", "id-own"))
 	refusing.Store(true)
@@ -296,9 +303,11 @@ func TestExchange_ExporterLearnsOfRefusal(t *testing.T) {
 		},
 		Data: map[string]string{missingKey: "[]", refusedKey: `["shop/web"]`},
 	})
+
 	f.export("web")
 	e, stop := f.start()
 	defer stop()
+
 	e.Set(f.peer(nil))
 	f.expect("the ServiceExport", "False Pending: not known yet to west: it refuses the import", f.exportReady("web"))
 }
@@ -313,10 +322,12 @@ func TestExchange_MaxSize(t *testing.T) {
 	for _, s := range old.EndpointSlices(old.ServiceImport(nil), "id-own", "") {
 		existing = append(existing, s)
 	}
+
 	f := newFixture(t, existing...)
 	f.write(v1alpha1.ExchangeConsumer, exportOf("old", limit+7, 1))
 	e, stop := f.start()
 	defer stop()
+
 	e.Set(f.peer(nil))
 	f.expect("the import", "False ExportTooLarge: 2 endpoints of west are not imported",
 		f.importCondition("old", v1alpha1.ConditionExportComplete))
@@ -335,6 +346,7 @@ func TestExchange_GrowsTooLarge(t *testing.T) {
 	f.addSlice("web", 0, 1)
 	e, stop := f.start()
 	defer stop()
+
 	e.Set(f.peer(nil))
 	f.expect("the export", "<1 endpoints>", f.sentToPeer("web"))
 	export, err := f.mcsClient.ServiceExports("shop").Get(t.Context(), "web", metav1.GetOptions{})
@@ -344,12 +356,14 @@ func TestExchange_GrowsTooLarge(t *testing.T) {
 		export.Spec.ExportedLabels = labels
 		f.must(f.mcsClient.ServiceExports("shop").Update(t.Context(), export, metav1.UpdateOptions{}))
 	}
+
 	setLabels(map[string]string{"not a key": ""})
 	f.expect("the invalid export", "", f.sentToPeer("web"))
 	f.expect("its ServiceExport", `label "not a key"`, f.exportReady("web"))
 	for n := range 5 {
 		f.addSlice("web", 1+n*1000, 1000)
 	}
+
 	setLabels(nil)
 	f.expect("the large export", "<5000 endpoints>", f.sentToPeer("web"))
 	f.expect("its ServiceExport", "True Exported: exported to west. 1 endpoints are omitted", f.exportReady("web"))
@@ -367,6 +381,7 @@ func TestEncode_Bytes(t *testing.T) {
 				Terminating: ptr.To(false)}
 		}
 	}
+
 	text, omitted, err := encode(export)
 	if err != nil || omitted == 0 || len(text) > maxMessageBytes {
 		t.Fatalf("%d bytes without %d endpoints: %v", len(text), omitted, err)
@@ -374,6 +389,7 @@ func TestEncode_Bytes(t *testing.T) {
 	if got, err := decode(text, inShop("web")); err != nil || clusterset.CountReadyPods(got.Slices) != 1000 {
 		t.Errorf("%d ready endpoints (%v), want all 1000", clusterset.CountReadyPods(got.Slices), err)
 	}
+
 	export = exportOf("web", 1, 1)
 	export.TrafficDistribution = ptr.To(strings.Repeat("x", maxMessageBytes))
 	if _, _, err := encode(export); !errors.Is(err, ErrTooLarge) {
@@ -413,6 +429,7 @@ func TestCacheBudget(t *testing.T) {
 				Annotations: map[string]string{v1alpha1.AnnotationExchanged: large}},
 			Data: map[string]string{exportKey: large, "unread": large}, BinaryData: map[string][]byte{"unread": {1}},
 		}
+
 		budget.trim(c)
 		budget.trim(c)
 		if len(c.Data) > 1 || c.BinaryData != nil || c.Annotations[v1alpha1.AnnotationExchanged] != "" {
@@ -420,15 +437,18 @@ func TestCacheBudget(t *testing.T) {
 		}
 		return c.Data != nil
 	}
+
 	const fit = maxCachedBytes >> 20
 	for n := range fit + 1 {
 		if got := kept(n, v1alpha1.ExchangeConsumer); got != (n < fit) {
 			t.Errorf("ConfigMap %d: data kept %t", n, got)
 		}
 	}
+
 	if !kept(0, v1alpha1.ExchangeConsumer) || !kept(-1, v1alpha1.ExchangeProvider) {
 		t.Error("an update, or this cluster's side, is refused")
 	}
+
 	budget.release("0")
 	if !kept(fit, v1alpha1.ExchangeConsumer) {
 		t.Error("a deletion frees nothing")

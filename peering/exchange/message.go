@@ -27,12 +27,14 @@ func encode(export clusterset.Export) (text string, omitted int, err error) {
 	for _, s := range export.Slices {
 		endpoints += len(s.Endpoints)
 	}
+
 	if endpoints > clusterset.MaxEndpoints {
 		part, omitted = export.Truncate(limit)
 	}
 	if err := clusterset.Validate(part); err != nil {
 		return "", 0, err // the peer would refuse it
 	}
+
 	for {
 		data, err := json.Marshal(part)
 		switch {
@@ -44,6 +46,7 @@ func encode(export clusterset.Export) (text string, omitted int, err error) {
 			return "", 0, fmt.Errorf("%w: it takes %d KiB without endpoints: export fewer labels and annotations",
 				ErrTooLarge, len(data)>>10)
 		}
+
 		limit.Addresses = limit.Addresses * 3 / 4
 		part, omitted = export.Truncate(limit)
 	}

@@ -97,6 +97,7 @@ func (e *Exchange) Set(p Peer) {
 		}
 	}
 	e.mu.Unlock()
+
 	if s == old {
 		before := s.setPeer(p)
 		sameReachability := before.Down == p.Down && before.Seen.Equal(p.Seen) && before.Why == p.Why && before.Silent == p.Silent
@@ -135,11 +136,13 @@ func (e *Exchange) enqueueAll() {
 	for _, o := range e.imports.List() {
 		e.enqueue(o)
 	}
+
 	for _, o := range e.services.List() {
 		if hasSharing(o) {
 			e.enqueue(o)
 		}
 	}
+
 	for _, s := range e.peerSyncers() {
 		for _, key := range s.keys() {
 			e.queue.Add(key)
@@ -157,6 +160,7 @@ func newPeerSyncer(e *Exchange, p Peer) *peerSyncer {
 	if p.Place == nil {
 		return s
 	}
+
 	client := p.Place.Client
 	_, theirs := p.Place.sides()
 	budget := &cacheBudget{theirs: theirs, sizes: map[string]messageSize{}, used: map[bool]int{}}
@@ -178,6 +182,7 @@ func newPeerSyncer(e *Exchange, p Peer) *peerSyncer {
 			if before != nil {
 				e.queue.Add(serviceKey(before))
 			}
+
 			e.queue.Add(serviceKey(message))
 			s.sendQueue.AddAfter(reportQueueKey(), requeueDelay) // the delay batches events
 		},
@@ -196,6 +201,7 @@ func (s *peerSyncer) start(ctx context.Context) {
 	if s.messages == nil {
 		return
 	}
+
 	ctx, s.cancel = context.WithCancel(ctx)
 	context.AfterFunc(ctx, s.sendQueue.ShutDown)
 	s.wg.Go(func() { s.messages.Run(ctx) })
@@ -206,6 +212,7 @@ func (s *peerSyncer) start(ctx context.Context) {
 			s.exchange.enqueueAll() // an export that the peer has withdrawn causes no event
 		}
 	})
+
 	for range sendWorkers {
 		s.wg.Go(func() {
 			for s.processNextItem(ctx) {
@@ -283,6 +290,7 @@ func (s *peerSyncer) receive(key types.NamespacedName) (from clusterset.ClusterE
 	_, theirs := p.Place.sides()
 	message := s.message(key, theirs)
 	_, exists := e.namespaces.Get("", key.Namespace)
+
 	offered := message != nil && exists && s.exchangesNamespace(key.Namespace)
 	var export clusterset.Export
 	var invalid error
@@ -292,11 +300,13 @@ func (s *peerSyncer) receive(key types.NamespacedName) (from clusterset.ClusterE
 	case offered:
 		export, invalid = decode(message.Data[exportKey], key)
 	}
+
 	s.quota.adopt(e.imports.List, cluster)
 	result := s.quota.update(key, offered, invalid, cmp.Or(p.MaxImports, defaultMaxImports))
 	if result.next != nil {
 		e.queue.Add(*result.next)
 	}
+
 	if result.changed {
 		s.refusalsChanged()
 		if invalid != nil {
@@ -304,9 +314,11 @@ func (s *peerSyncer) receive(key types.NamespacedName) (from clusterset.ClusterE
 				zap.String("reason", shortMessage(invalid)))
 		}
 	}
+
 	if !result.admitted {
 		return clusterset.ClusterExport{}, 0, false
 	}
+
 	export, omitted = export.Translate(p.Seen.Map, p.Down).Truncate(e.sizeLimit(key, cluster))
 	return clusterset.ClusterExport{Cluster: cluster, Export: export}, omitted, true
 }
@@ -325,16 +337,20 @@ func (s *peerSyncer) processNextItem(ctx context.Context) bool {
 		return false
 	}
 	defer s.sendQueue.Done(key)
+
 	if !s.hasSynced() || !s.exchange.hasSynced() {
 		s.sendQueue.AddAfter(key, requeueDelay)
 		return true
 	}
+
 	timeoutCtx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
+
 	send := func(ctx context.Context) error { return s.send(ctx, key) }
 	if key == reportQueueKey() {
 		send = s.sendReport
 	}
+
 	err := send(timeoutCtx)
 	if ctx.Err() != nil {
 		return true
@@ -347,6 +363,7 @@ func (s *peerSyncer) processNextItem(ctx context.Context) bool {
 	} else {
 		s.sendQueue.Forget(key)
 	}
+
 	return true
 }
 
@@ -378,14 +395,17 @@ func (s *peerSyncer) desiredMessage(key types.NamespacedName) (message *corev1.C
 	if !ok || serviceExport.DeletionTimestamp != nil {
 		return nil, 0, nil
 	}
+
 	export, refusal := s.exchange.localExport(serviceExport)
 	if exported, _ := s.shouldExport(serviceExport); !exported || refusal != nil {
 		return nil, 0, nil
 	}
+
 	text, omitted, err := encode(export)
 	if err != nil {
 		return nil, 0, err
 	}
+
 	ours, _ := p.Place.sides()
 	return &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{
@@ -420,6 +440,7 @@ func (s *peerSyncer) send(ctx context.Context, key types.NamespacedName) error {
 	want, _, invalid := s.desiredMessage(key)
 	var err error
 	ours, _ := p.Place.sides()
+
 	messages := p.Place.Client.CoreV1().ConfigMaps(p.Place.Namespace)
 	have := s.message(key, ours)
 	switch {
@@ -435,6 +456,7 @@ func (s *peerSyncer) send(ctx context.Context, key types.NamespacedName) error {
 	if err != nil {
 		return fmt.Errorf("update peer %s about Service %s: %w", s.name, key, err)
 	}
+
 	return invalid
 }
 

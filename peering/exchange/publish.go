@@ -58,6 +58,7 @@ func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 		states: map[types.NamespacedName]publishState{},
 		queue:  fairqueue.NewNamespaced("public-names", 50*time.Millisecond, 30*time.Second),
 	}
+
 	p.endpoints = informer.New(informer.Options[*unstructured.Unstructured]{
 		Name: "dnsendpoints", ListWatch: informer.IfServed(informer.ListWatch(client, p.client.Namespace(metav1.NamespaceAll), nil)),
 		Changed: func(before, now *unstructured.Unstructured) {
@@ -67,6 +68,7 @@ func newPublisher(e *Exchange, client dynamic.Interface) *publisher {
 			p.queue.Add(types.NamespacedName{Namespace: now.GetNamespace(), Name: now.GetName()})
 		},
 	})
+
 	p.ingresses = informer.New(informer.Options[*networkingv1.Ingress]{
 		Name:      "ingresses of public names",
 		ListWatch: informer.ListWatch(e.cfg.Client, e.cfg.Client.NetworkingV1().Ingresses(metav1.NamespaceAll), nil),
@@ -145,11 +147,13 @@ func (p *publisher) run(ctx context.Context) {
 		return
 	}
 	defer p.queue.ShutDown()
+
 	select {
 	case <-ctx.Done():
 		return
 	case <-p.started:
 	}
+
 	loop.RunAll(ctx, p.endpoints.Run, p.ingresses.Run, loop.Workers[types.NamespacedName]{
 		Queue: p.queue, Count: publishWorkers, Reconcile: p.sync,
 		Synced: func() bool { return p.exchange.hasSynced() && p.endpoints.HasSynced() && p.ingresses.HasSynced() },

@@ -53,6 +53,7 @@ func (p *publisher) sync(ctx context.Context, key types.NamespacedName) (time.Du
 		}
 		return 0, nil
 	}
+
 	want, published := p.desiredRecords(serviceExport, clusterset.RecordsOf(have))
 	if foreign {
 		if published != nil {
@@ -62,6 +63,7 @@ func (p *publisher) sync(ctx context.Context, key types.NamespacedName) (time.Du
 		}
 		return 0, p.updateCondition(ctx, serviceExport, published)
 	}
+
 	after, err := p.write(ctx, serviceExport, have, want)
 	if errors.Is(err, errNotServed) {
 		published = notPublished(reasonNotServed, err.Error())
@@ -86,12 +88,14 @@ func (p *publisher) desiredRecords(serviceExport *mcs.ServiceExport, current []c
 	if len(names)+len(invalidNames) == 0 {
 		return nil, nil
 	}
+
 	key := types.NamespacedName{Namespace: serviceExport.Namespace, Name: serviceExport.Name}
 	service, _ := e.services.Get(key.Namespace, key.Name)
 	own, refusal := clusterset.NewExport(serviceExport, service, e.endpoints.Index(indexService, key.String()))
 	if refusal != nil {
 		return nil, notPublished(reasonNoExport, refusal.Message)
 	}
+
 	weight := clusterset.Weight(own.Public, p.state(key).total, clusterset.WeightOf(current))
 	var out []clusterset.Record
 	var withoutTarget []string
@@ -103,6 +107,7 @@ func (p *publisher) desiredRecords(serviceExport *mcs.ServiceExport, current []c
 		}
 		out = append(out, records...)
 	}
+
 	switch {
 	case len(invalidNames) > 0:
 		return out, notPublished(reasonInvalid,
@@ -117,6 +122,7 @@ func (p *publisher) desiredRecords(serviceExport *mcs.ServiceExport, current []c
 			fmt.Sprintf("%s has no external address in this cluster: the Service needs type LoadBalancer or an Ingress for this name, with an assigned address",
 				strings.Join(withoutTarget, ", ")))
 	}
+
 	return out, &metav1.Condition{
 		Type: v1alpha1.ConditionPublished, Status: metav1.ConditionTrue, Reason: reasonPublished,
 		Message: "the DNSEndpoint " + serviceExport.Name + " points " + strings.Join(names, ", ") + " to this cluster",
@@ -130,10 +136,12 @@ func (p *publisher) write(ctx context.Context, serviceExport *mcs.ServiceExport,
 	client := p.client.Namespace(key.Namespace)
 	last := p.state(key)
 	current := clusterset.RecordsOf(have)
+
 	want, err := clusterset.DNSEndpoint(serviceExport, records)
 	if err != nil {
 		return 0, err
 	}
+
 	since := time.Since(last.lastWrite)
 	owned := have != nil && slices.ContainsFunc(have.GetOwnerReferences(),
 		func(o metav1.OwnerReference) bool { return o.UID == serviceExport.UID })
@@ -166,6 +174,7 @@ func (p *publisher) write(ctx context.Context, serviceExport *mcs.ServiceExport,
 	if err != nil {
 		return 0, fmt.Errorf("write DNSEndpoint %s: %w", key, err)
 	}
+
 	p.updateState(key, func(state *publishState) {
 		state.lastWrite = time.Now()
 		state.records = records
@@ -190,6 +199,7 @@ func (p *publisher) updateCondition(ctx context.Context, serviceExport *mcs.Serv
 		published.ObservedGeneration = serviceExport.Generation
 		meta.SetStatusCondition(&changed.Status.Conditions, *published)
 	}
+
 	if equal(changed.Status, serviceExport.Status) {
 		return nil
 	}

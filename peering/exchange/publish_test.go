@@ -43,6 +43,7 @@ func runPublishTest(t *testing.T, served bool, test func(*publishFixture)) {
 			Spec:       corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 80}}},
 			Status:     corev1.ServiceStatus{LoadBalancer: corev1.LoadBalancerStatus{Ingress: []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}}},
 		}
+
 		s := &publishFixture{fixture: newFixture(t, service, endpoints(3))}
 		s.served.Store(served)
 		s.dns = fake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(),
@@ -50,6 +51,7 @@ func runPublishTest(t *testing.T, served bool, test func(*publishFixture)) {
 		s.dns.PrependReactor("create", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return !s.served.Load(), nil, apierrors.NewNotFound(clusterset.DNSEndpoints().GroupResource(), "")
 		})
+
 		e := newExchange(Config{Client: s.core, ClusterID: "id-own",
 			Expected: func() ([]string, bool) { return nil, true }, Log: zap.NewNop()}, s.mcsClient)
 		e.publisher = newPublisher(e, s.dns)
@@ -120,10 +122,12 @@ func (s *publishFixture) expect(what string, after time.Duration, records, reaso
 	} else if !apierrors.IsNotFound(err) {
 		s.Fatal(err)
 	}
+
 	serviceExport, err := s.mcsClient.ServiceExports("shop").Get(s.Context(), "web", metav1.GetOptions{})
 	if err != nil {
 		s.Fatal(err)
 	}
+
 	gotReason := ""
 	if c := meta.FindStatusCondition(serviceExport.Status.Conditions, v1alpha1.ConditionPublished); c != nil {
 		gotReason = c.Reason
@@ -147,12 +151,14 @@ func TestPublish_Weights(t *testing.T) {
 		s.scale(1)
 		s.expect("soon after one is back", time.Second, "shop.example.com 192.0.2.1 0", reasonPublished)
 		s.expect("later", minWeightInterval, "shop.example.com 192.0.2.1 1", reasonPublished)
+
 		writes := 0
 		for _, a := range s.dns.Actions() {
 			if a.GetVerb() == "create" || a.GetVerb() == "update" {
 				writes++
 			}
 		}
+
 		if writes != 4 {
 			t.Errorf("%d writes, want 4", writes)
 		}
@@ -201,10 +207,12 @@ func TestPublish_NotOwned(t *testing.T) {
 			"spec": map[string]any{"endpoints": []any{map[string]any{"dnsName": "a.example.com", "recordType": "A",
 				"targets": []any{"192.0.2.7"}}}},
 		}}
+
 		endpoints := s.dns.Resource(clusterset.DNSEndpoints()).Namespace("shop")
 		if _, err := endpoints.Create(t.Context(), foreign, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		s.export("shop.example.com")
 		s.expect("with a name", time.Second, "a.example.com 192.0.2.7 0", reasonNotOwned)
 		s.export("")

@@ -64,6 +64,7 @@ func (s *peerSyncer) missingNamespaces() []string {
 			out = append(out, name)
 		}
 	}
+
 	slices.Sort(out)
 	return out
 }
@@ -76,6 +77,7 @@ func (s *peerSyncer) sendReport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	data := map[string]string{missingKey: string(names)}
 	if refused, _ := s.quota.refusals(); len(refused) > 0 {
 		text, err := json.Marshal(refused[:min(len(refused), maxRefusedNames)])
@@ -84,17 +86,20 @@ func (s *peerSyncer) sendReport(ctx context.Context) error {
 		}
 		data[refusedKey] = string(text)
 	}
+
 	have, exists := s.messages.Get(p.Place.Namespace, reportPrefix+ours)
 	upToDate := exists && maps.Equal(have.Data, data)
 	nothingToReport := !exists && string(names) == "[]" && len(data) == 1
 	if upToDate || nothingToReport {
 		return nil
 	}
+
 	want := &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Namespace: p.Place.Namespace, Name: reportPrefix + ours,
 			Labels: map[string]string{v1alpha1.LabelExchange: ours}},
 		Data: data,
 	}
+
 	messages := p.Place.Client.CoreV1().ConfigMaps(p.Place.Namespace)
 	if exists {
 		_, err = messages.Update(ctx, want, updateOptions())

@@ -36,6 +36,7 @@ func (s *peerSyncer) shouldExport(export *mcs.ServiceExport) (ok bool, withheld 
 	if !s.exchangesNamespace(export.Namespace) || !clusterset.IsExportedTo(export.Annotations[v1alpha1.AnnotationExportTo], s.name) {
 		return false, ""
 	}
+
 	rule := residency.Rule{Verdict: residency.Invalid, Message: "namespace " + export.Namespace + " has not been read yet"}
 	if ns, known := s.exchange.namespaces.Get("", export.Namespace); known {
 		rule = residency.Check(ns, &metav1.ObjectMeta{Name: s.name, Labels: s.current().Labels})
@@ -100,6 +101,7 @@ func (e *Exchange) revoke(ctx context.Context, key types.NamespacedName, allowed
 		if len(remaining) == len(exportedTo(slice)) {
 			continue
 		}
+
 		slice = slice.DeepCopy()
 		slice.Annotations[v1alpha1.AnnotationExportedTo] = strings.Join(remaining, ",")
 		if len(remaining) == 0 {
@@ -110,5 +112,6 @@ func (e *Exchange) revoke(ctx context.Context, key types.NamespacedName, allowed
 			errs = append(errs, fmt.Errorf("update EndpointSlice %s/%s: %w", slice.Namespace, slice.Name, err))
 		}
 	}
+
 	return errors.Join(errs...)
 }

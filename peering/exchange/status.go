@@ -42,9 +42,11 @@ func (e *Exchange) updateExportStatus(ctx context.Context, serviceExport *mcs.Se
 			"peers cannot connect: "+result.failure)
 		waiting = false
 	}
+
 	if age := time.Since(serviceExport.CreationTimestamp.Time); waiting && age >= 0 && age < 2*deliveryGracePeriod {
 		return deliveryGracePeriod, nil // a delivery requeues the key earlier
 	}
+
 	changed := serviceExport.DeepCopy()
 	var conditions []metav1.Condition
 	if !result.reconstructed { // a reconstructed export would report wrong conflicts
@@ -53,15 +55,18 @@ func (e *Exchange) updateExportStatus(ctx context.Context, serviceExport *mcs.Se
 			return strings.HasPrefix(c.Type, v1alpha1.ConditionExportPeerPrefix) && meta.FindStatusCondition(conditions, c.Type) == nil
 		})
 	}
+
 	if len(result.warnings) > 0 {
 		conditions = append(conditions, effectiveCondition(result.warnings))
 	} else {
 		meta.RemoveStatusCondition(&changed.Status.Conditions, v1alpha1.ConditionExportEffective)
 	}
+
 	for _, c := range conditions {
 		c.ObservedGeneration = serviceExport.Generation
 		meta.SetStatusCondition(&changed.Status.Conditions, c)
 	}
+
 	if equal(changed.Status, serviceExport.Status) {
 		return 0, nil
 	}
@@ -91,6 +96,7 @@ func effectiveCondition(warnings []clusterset.Warning) metav1.Condition {
 			reasons = append(reasons, w.Reason)
 		}
 	}
+
 	return metav1.Condition{
 		Type: v1alpha1.ConditionExportEffective, Status: metav1.ConditionFalse, Reason: strings.Join(reasons, ","),
 		Message: strings.Join(messages, ". "),
@@ -121,6 +127,7 @@ func (e *Exchange) deliveries(export *mcs.ServiceExport) exportDeliveries {
 			}
 			continue
 		}
+
 		d := peerDelivery{peer: syncer.name}
 		switch sent, omitted := syncer.isDelivered(key); {
 		case sent && syncer.lacksNamespace(key.Namespace):
@@ -144,6 +151,7 @@ func (e *Exchange) deliveries(export *mcs.ServiceExport) exportDeliveries {
 		}
 		all.peers = append(all.peers, d)
 	}
+
 	return all
 }
 
@@ -177,6 +185,7 @@ func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready met
 			waiting = waiting && d.reason == v1alpha1.ReasonExportPending
 		}
 	}
+
 	pending := func(message string) metav1.Condition {
 		return condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonPending, message)
 	}
@@ -190,6 +199,7 @@ func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready met
 	case len(undelivered) > 0:
 		return pending(strings.TrimSuffix("not known yet to "+strings.Join(undelivered, "; ")+"; "+withheld, "; ")), waiting
 	}
+
 	if len(delivered) > 0 {
 		notes = append(notes, "exported to "+strings.Join(delivered, ", "))
 	}
@@ -204,6 +214,7 @@ func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready met
 	if withheld != "" {
 		notes = append(notes, "withheld from "+withheld)
 	}
+
 	return condition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, mcs.ServiceExportReasonExported,
 		strings.Join(notes, ". ")), false
 }

@@ -36,9 +36,11 @@ func (e *Exchange) sync(ctx context.Context, key types.NamespacedName) (time.Dur
 		}
 		return 0, err // the watch event or the error requeues the key
 	}
+
 	if exported && e.isWaitingForMessages(key) {
 		return requeueDelay, nil
 	}
+
 	allowedPeers := e.allowedPeers(serviceExport, exported)
 	revokeErr := e.revoke(ctx, key, allowedPeers)
 	have, _ := e.imports.Get(key.Namespace, key.Name)
@@ -51,6 +53,7 @@ func (e *Exchange) sync(ctx context.Context, key types.NamespacedName) (time.Dur
 			in.exports = append(in.exports, clusterset.ClusterExport{Cluster: e.self, Export: own, Title: "this cluster"})
 		}
 	}
+
 	e.collect(key, have, &in)
 	e.publisher.enqueue(key, serviceExport, in.exports)
 	want := desiredImport{Import: clusterset.Import{Namespace: key.Namespace, Name: key.Name},
@@ -62,6 +65,7 @@ func (e *Exchange) sync(ctx context.Context, key types.NamespacedName) (time.Dur
 		want.Import = clusterset.Merge(in.exports)
 		err = e.apply(ctx, want, have)
 	}
+
 	err = errors.Join(revokeErr, err, e.syncJoinedSlices(ctx, want.Import, service))
 	if err != nil && !isPermanentError(err) && e.warnings.has(key) {
 		return 0, err // a transient error does not show whether a reported refusal has ended
@@ -69,12 +73,14 @@ func (e *Exchange) sync(ctx context.Context, key types.NamespacedName) (time.Dur
 	if isPermanentError(err) {
 		result.failure = shortMessage(err)
 	}
+
 	result.conflict = want.Conflict
 	result.reconstructed = in.reconstructed
 	result.warnings = e.recordWarnings(want.Import, result.failure)
 	if !exported {
 		return 0, err
 	}
+
 	after, statusErr := e.updateExportStatus(ctx, serviceExport, result)
 	return after, errors.Join(err, statusErr)
 }
@@ -111,6 +117,7 @@ func (e *Exchange) collect(key types.NamespacedName, have *mcs.ServiceImport, in
 			from, ok = e.reconstructExport(have, p)
 			in.reconstructed = in.reconstructed || ok
 		}
+
 		if ok && !slices.ContainsFunc(in.exports, func(other clusterset.ClusterExport) bool { return other.Cluster == from.Cluster }) {
 			from.Title = "cluster " + syncer.name
 			in.exports = append(in.exports, from)
@@ -118,6 +125,7 @@ func (e *Exchange) collect(key types.NamespacedName, have *mcs.ServiceImport, in
 				in.down = append(in.down, syncer.name)
 			}
 		}
+
 		if omitted > 0 {
 			in.truncated = append(in.truncated, fmt.Sprintf("%d endpoints of %s", omitted, syncer.name))
 		}
@@ -146,6 +154,7 @@ func (e *Exchange) reconstructExport(have *mcs.ServiceImport, p Peer) (clusterse
 	if !importsFrom(have, cluster) {
 		return clusterset.ClusterExport{}, false
 	}
+
 	export := clusterset.Export{
 		Namespace: have.Namespace, Name: have.Name, Labels: have.Labels, Annotations: have.Annotations,
 		Type: have.Spec.Type, Ports: have.Spec.Ports,
@@ -153,6 +162,7 @@ func (e *Exchange) reconstructExport(have *mcs.ServiceImport, p Peer) (clusterse
 		SessionAffinityConfig: have.Spec.SessionAffinityConfig,
 		InternalTrafficPolicy: have.Spec.InternalTrafficPolicy, TrafficDistribution: have.Spec.TrafficDistribution,
 	}
+
 	for _, s := range e.endpoints.Index(indexService, importPrefix+have.Namespace+"/"+have.Name) {
 		if s.Labels[mcs.LabelSourceCluster] == cluster {
 			export.Slices = append(export.Slices, clusterset.Slice{
@@ -160,6 +170,7 @@ func (e *Exchange) reconstructExport(have *mcs.ServiceImport, p Peer) (clusterse
 			})
 		}
 	}
+
 	export.Public = clusterset.CountReadyPods(export.Slices)
 	if p.Down {
 		for i := range export.Slices {

@@ -28,22 +28,27 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 			&corev1.Service{ObjectMeta: annotated}, &corev1.Service{ObjectMeta: forged},
 			&discoveryv1.EndpointSlice{ObjectMeta: annotated}, &discoveryv1.EndpointSlice{ObjectMeta: forged},
 		)}, mcsfake.NewSimpleClientset().MulticlusterV1beta1())
+
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()
 		defer e.queue.ShutDown()
 		defer cancel()
+
 		e.startOnce.Do(func() { close(e.started) })
 		running.Go(func() { e.runObjectCaches(ctx) })
 		<-e.services.Synced()
 		<-e.endpoints.Synced()
+
 		size := 0
 		for _, o := range e.services.List() {
 			size += o.Size()
 		}
+
 		for _, o := range e.endpoints.List() {
 			size += o.Size()
 		}
+
 		if service, _ := e.services.Get("shop", "web"); size > 1<<10 || clusterset.SharingOf(service).Join != v1alpha1.JoinAlways {
 			t.Errorf("%d bytes are cached, and the Service's sharing is %+v", size, clusterset.SharingOf(service))
 		}

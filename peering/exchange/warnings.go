@@ -60,6 +60,7 @@ func (e *Exchange) recordWarnings(want clusterset.Import, failure string) []clus
 			syncer.refusalsChanged()
 		}
 	}
+
 	ref := func(kind string, uid types.UID) corev1.ObjectReference {
 		return corev1.ObjectReference{APIVersion: mcs.GroupVersion.String(), Kind: kind, Namespace: key.Namespace, Name: key.Name, UID: uid}
 	}
@@ -71,14 +72,17 @@ func (e *Exchange) recordWarnings(want clusterset.Import, failure string) []clus
 		}
 		all = warningsOn(ref(mcs.ServiceImportKindName, uid), clusterset.Warning{Reason: clusterset.ReasonImportFailed, Message: failure})
 	}
+
 	if export, ok := e.exports.Get(key.Namespace, key.Name); ok && export.DeletionTimestamp == nil {
 		all = append(all, warningsOn(ref(mcs.ServiceExportKindName, export.UID), clusterset.ExportWarnings(export, want.Spec, peers)...)...)
 	}
+
 	// Outside exchanged namespaces, the annotations of Cilium, Linkerd and Istio are not meant for Spillway.
 	if service, ok := e.services.Get(key.Namespace, key.Name); ok && len(peers) > 0 {
 		all = append(all, warningsOn(serviceRef(service, key),
 			slices.Concat(clusterset.ServiceWarnings(service), want.JoinWarnings(service, e.self))...)...)
 	}
+
 	e.warnings.record(key, all)
 	var out []clusterset.Warning
 	for _, w := range all {
@@ -113,6 +117,7 @@ func (r *warningRecorder) start(client kubernetes.Interface) (stop func()) {
 func (r *warningRecorder) record(key types.NamespacedName, warnings []objectWarning) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	emitted := map[objectWarning]time.Time{}
 	for _, w := range warnings {
 		last, ok := r.emitted[key][w]
@@ -124,6 +129,7 @@ func (r *warningRecorder) record(key types.NamespacedName, warnings []objectWarn
 		}
 		emitted[w] = last
 	}
+
 	delete(r.emitted, key)
 	if len(emitted) > 0 {
 		r.emitted[key] = emitted

@@ -73,6 +73,7 @@ func TestExchange_ReportsRefusedImport(t *testing.T) {
 				allow := f.refuseCreate(resource, err)
 				e, stop := f.start()
 				defer stop()
+
 				e.Set(f.peer(nil))
 				refusals := func() string { return e.Refusals("west") }
 				f.expect("the Event", "Warning ImportFailed ServiceImport/web", f.events)
@@ -82,6 +83,7 @@ func TestExchange_ReportsRefusedImport(t *testing.T) {
 				if resource != "serviceimports" {
 					f.expect("the import", cause, f.importCondition("web", "Ready"))
 				}
+
 				allow()
 				f.expect("the import afterwards", "True Ready", f.importCondition("web", "Ready"))
 				f.expect("the Peering afterwards", "", refusals)
@@ -145,6 +147,7 @@ func TestExchange_ImportReadiness(t *testing.T) {
 	f.write(v1alpha1.ExchangeConsumer, export)
 	e, stop := f.start()
 	defer stop()
+
 	ready := f.importCondition("web", "Ready")
 	e.Set(f.peer(nil))
 	f.expect("at first", "True Ready", ready)
@@ -158,6 +161,7 @@ func TestExchange_ImportReadiness(t *testing.T) {
 		p.Silent = true
 		p.Down = true
 	}))
+
 	f.expect("with a reconstructed export", "False ExportersUnreachable", ready)
 	e.Set(f.peer(nil))
 	f.write(v1alpha1.ExchangeConsumer, exportOf("web", 0, 0))
@@ -184,9 +188,11 @@ func TestExchange_ReportsUnknownPeer(t *testing.T) {
 			Annotations: map[string]string{v1alpha1.AnnotationExportTo: peers},
 		}}, metav1.UpdateOptions{}))
 	}
+
 	exportTo("west, nroth")
 	e, stop := f.start()
 	defer stop()
+
 	e.Set(f.peer(nil))
 	effective := f.exportCondition("web", v1alpha1.ConditionExportEffective)
 	f.expect("the condition", `False UnknownPeer: the annotation spillway.dev/export-to names "nroth"`, effective)
@@ -207,10 +213,12 @@ func TestExchange_ReportsUnsupportedValues(t *testing.T) {
 			Spec:       corev1.ServiceSpec{ClusterIP: "10.96.0.1", Ports: []corev1.ServicePort{{Port: 8080}}},
 		}
 	}
+
 	f := newFixture(t, service("web", map[string]string{"service.cilium.io/global": "true", "service.cilium.io/affinity": "remote"}),
 		service("db", map[string]string{v1alpha1.AnnotationJoin: "Allways"}))
 	e, stop := f.start()
 	defer stop()
+
 	e.Set(f.peer(nil))
 	f.expect("an exported Service", `Warning UnsupportedValue Service/web: service.cilium.io/affinity: "remote"`, f.events)
 	f.expect("its ServiceExport", "False UnsupportedValue", f.exportCondition("web", v1alpha1.ConditionExportEffective))
@@ -231,6 +239,7 @@ func TestWarningRecorder_Repeats(t *testing.T) {
 				t.Errorf("%s: %d log lines and %d Events, want %d", when, logs.Len(), len(events.Events), want)
 			}
 		}
+
 		check("at first", warnings, 1)
 		check("on a retry", warnings, 1)
 		<-time.After(warningInterval) // virtual time

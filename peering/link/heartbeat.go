@@ -19,6 +19,7 @@ const heartbeatInterval = time.Minute
 func (l *Link) heartbeatLoop(ctx context.Context) {
 	ticker := time.NewTicker(heartbeatInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -35,11 +36,14 @@ func (l *Link) sendHeartbeat(ctx context.Context, now time.Time) error {
 	l.requester.mu.Lock()
 	idle := len(l.requester.granted) == 0
 	l.requester.mu.Unlock()
+
 	if idle {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, heartbeatInterval)
 	defer cancel()
+
 	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationHeartbeat, now.UTC().Format(time.RFC3339))
 	_, err := l.Client.CoreV1().ConfigMaps(l.endpoint.TenantNamespace).Patch(ctx, v1alpha1.RequestsConfigMap, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})

@@ -50,6 +50,7 @@ func (b *limitedBody) Read(buf []byte) (int, error) {
 	if int64(len(buf)) > b.remaining+1 {
 		buf = buf[:b.remaining+1]
 	}
+
 	n, err := b.ReadCloser.Read(buf)
 	b.remaining -= int64(n)
 	if b.remaining < 0 && err == nil {

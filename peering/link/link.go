@@ -89,6 +89,7 @@ func DialWithCredentials(ctx context.Context, p *v1alpha1.Peering, credentials [
 		address: network.APIAddress(&p.Spec), publisher: newNetworkPublisher(),
 		requester: namespaceRequester{updated: make(chan struct{}, 1)},
 	}
+
 	l.dialer = connrotation.NewDialer(l.dialPeer)
 	l.streamDialer = connrotation.NewDialer(l.dialPeer)
 	base := l.config()
@@ -96,28 +97,33 @@ func DialWithCredentials(ctx context.Context, p *v1alpha1.Peering, credentials [
 	tokenConfig := rest.CopyConfig(base)
 	instrument(tokenConfig, p.Name)
 	limitResponses(tokenConfig, maxResponseBytes)
+
 	var err error
 	if l.tokens, err = newTokenSource(ctx, tokenConfig, &l.endpoint, credentials); err != nil {
 		cancel()
 		return nil, fmt.Errorf("create client for peer %s: %w", p.Name, err)
 	}
+
 	config.WrapTransport = transport.ResettableTokenSourceWrapTransport(l.tokens)
 	l.Access = rest.CopyConfig(config) // no response limit, because logs may exceed it
 	limitResponses(config, maxResponseBytes)
 	disableWatchCompression(config)
 	l.Access.Dial = l.streamDialer.DialContext
 	instrument(config, p.Name)
+
 	peerings, err := peeringclient.New(config)
 	if err != nil {
 		cancel()
 		return nil, err
 	}
+
 	config.ContentType = runtime.ContentTypeProtobuf
 	config.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
 	if l.Client, err = kubernetes.NewForConfig(config); err != nil {
 		cancel()
 		return nil, fmt.Errorf("create client for peer %s: %w", p.Name, err)
 	}
+
 	l.Peering = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peering at " + p.Name,
 		ListWatch: informer.ListWatch(peerings, peerings, func(o *metav1.ListOptions) {
@@ -125,6 +131,7 @@ func DialWithCredentials(ctx context.Context, p *v1alpha1.Peering, credentials [
 		}),
 		Changed: func(_, _ *v1alpha1.Peering) { onChange() },
 	})
+
 	l.wg.Go(func() { l.probeLoop(ctx) })
 	l.wg.Go(func() { l.watchdog(ctx) })
 	l.wg.Go(func() { l.watchPeering(ctx) })
@@ -164,10 +171,12 @@ func (l *Link) watchPeering(ctx context.Context) {
 		l.mu.Lock()
 		responded := !l.lastResponse.IsZero()
 		l.mu.Unlock()
+
 		if responded {
 			l.Peering.Run(ctx)
 			return
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -185,6 +194,7 @@ func (l *Link) probeLoop(ctx context.Context) {
 		if err != nil {
 			wait = probeRetryInterval
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait):
@@ -195,12 +205,15 @@ func (l *Link) probeLoop(ctx context.Context) {
 func (l *Link) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	l.mu.Lock()
 	known := l.version != ""
 	l.mu.Unlock()
+
 	if known {
 		return l.Client.Discovery().RESTClient().Get().AbsPath("/readyz").Do(ctx).Error()
 	}
+
 	var version struct{ GitVersion string }
 	body, err := l.Client.Discovery().RESTClient().Get().AbsPath("/version").
 		SetHeader("Accept", runtime.ContentTypeJSON).Do(ctx).Raw()
@@ -210,6 +223,7 @@ func (l *Link) probe(ctx context.Context) error {
 	if err := json.Unmarshal(body, &version); err != nil {
 		return fmt.Errorf("read version of %s: %w", l.endpoint.Server, err)
 	}
+
 	l.mu.Lock()
 	l.version = version.GitVersion
 	l.mu.Unlock()
@@ -240,6 +254,7 @@ func (l *Link) recordProbe(err error, now time.Time) {
 func (l *Link) watchdog(ctx context.Context) {
 	ticker := time.NewTicker(watchdogInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -257,6 +272,7 @@ func (l *Link) watchdog(ctx context.Context) {
 func (l *Link) declareLost(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	last := l.lastResponse
 	if last.IsZero() {
 		last = l.started
@@ -264,6 +280,7 @@ func (l *Link) declareLost(now time.Time) bool {
 	if l.lost || (l.err == nil && now.Sub(last) < LostAfter+probeInterval) || now.Sub(last) < LostAfter {
 		return false
 	}
+
 	l.lost = true
 	return true
 }

@@ -81,6 +81,7 @@ type fakeTokenServer struct {
 func (i *fakeTokenServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+
 	credential := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	i.requests = append(i.requests, credential)
 	w.Header().Set("Content-Type", "application/json")
@@ -123,8 +124,10 @@ func TestTokenSource_Renewal(t *testing.T) {
 			for _, credential := range row.accepted {
 				i.accepted[credential] = true
 			}
+
 			server := httptest.NewServer(i)
 			defer server.Close()
+
 			source, err := newTokenSource(t.Context(), &rest.Config{Host: server.URL},
 				&v1alpha1.APIEndpoint{TenantNamespace: "spillway-tenant-home"}, append(row.newer, "renewal"))
 			if err != nil {
@@ -134,10 +137,12 @@ func TestTokenSource_Renewal(t *testing.T) {
 				source.fetched = time.Now().Add(-row.age)
 				source.current = &oauth2.Token{AccessToken: "old", Expiry: source.fetched.Add(row.life)}
 			}
+
 			token, err := source.Token()
 			if err == nil {
 				token, err = source.Token() // sends no second request, even if the renewal was refused
 			}
+
 			got := ""
 			if err == nil {
 				got = token.AccessToken
@@ -157,6 +162,7 @@ func TestTokenSource_DiscardsRejectedToken(t *testing.T) {
 	if source.current == nil {
 		t.Fatal("a token that is newer than the refused one was forgotten")
 	}
+
 	source.ResetTokenOlderThan(time.Now())
 	if source.current != nil {
 		t.Error("a refused token was kept")
@@ -180,19 +186,23 @@ func TestLink_Access(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}, Spec: v1alpha1.PeeringSpec{API: &v1alpha1.APIEndpoint{
 		Server: server.URL, TenantNamespace: "spillway-tenant-home", PeeringName: "home", TLSServerName: server.Certificate().DNSNames[0],
 		CABundle: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}),
 	}}}
+
 	l, err := Dial(t.Context(), p, "renewal", zap.NewNop(), func() {})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	client, err := rest.HTTPClientFor(l.Access)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	resp, err := client.Get(l.Access.Host + "/api/v1/namespaces/shop-1f2e/pods/web/log")
 	if err != nil {
 		t.Fatal(err)
@@ -220,12 +230,14 @@ func TestLimitResponses(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	config := &rest.Config{Host: server.URL}
 	limitResponses(config, limit)
 	client, err := rest.HTTPClientFor(config)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	read := func(path string) (int64, error) {
 		resp, err := client.Get(server.URL + path)
 		if err != nil {
@@ -234,6 +246,7 @@ func TestLimitResponses(t *testing.T) {
 		defer func() { _ = resp.Body.Close() }()
 		return io.Copy(io.Discard, resp.Body)
 	}
+
 	if n, err := read("/endless"); err == nil || n > limit {
 		t.Errorf("read %d bytes of an endless response: %v", n, err)
 	}
@@ -247,12 +260,14 @@ func TestDisableWatchCompression(t *testing.T) {
 		w.Header().Set("Accept-Encoding", r.Header.Get("Accept-Encoding"))
 	}))
 	defer server.Close()
+
 	config := &rest.Config{Host: server.URL}
 	disableWatchCompression(config)
 	client, err := rest.HTTPClientFor(config)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for path, want := range map[string]string{"/pods": "gzip", "/pods?watch=true": "identity"} {
 		t.Run(path, func(t *testing.T) {
 			resp, err := client.Get(server.URL + path)

@@ -64,10 +64,12 @@ func (l *Link) requestLoop(ctx context.Context) {
 		case <-l.requester.updated:
 		case <-retry.C:
 		}
+
 		l.requester.mu.Lock()
 		wanted := l.requester.wanted
 		granted := l.requester.granted
 		l.requester.mu.Unlock()
+
 		if err := l.Request(ctx, wanted, granted); err != nil && ctx.Err() == nil {
 			l.log.Warn("failed to request tenant namespaces", zap.String("peer", l.name), zap.Error(err))
 			retry.Reset(time.Second)
@@ -80,12 +82,15 @@ func (l *Link) requestLoop(ctx context.Context) {
 func (l *Link) Request(ctx context.Context, wanted map[string]string, granted []v1alpha1.TenantNamespace) error {
 	l.requester.requestMu.Lock()
 	defer l.requester.requestMu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	now := time.Now()
 	l.mu.Lock()
 	before := l.requested
 	l.mu.Unlock()
+
 	configMaps := l.Client.CoreV1().ConfigMaps(l.endpoint.TenantNamespace)
 	if before == nil || (now.Sub(before.syncedAt) > requestResyncInterval && hasUngranted(granted, wanted)) {
 		have, err := configMaps.Get(ctx, v1alpha1.RequestsConfigMap, metav1.GetOptions{})
@@ -98,6 +103,7 @@ func (l *Link) Request(ctx context.Context, wanted map[string]string, granted []
 			unpeered: metav1.HasAnnotation(have.ObjectMeta, v1alpha1.AnnotationUnpeered),
 		}
 	}
+
 	next := &requests{
 		names: maps.Clone(wanted), released: releasedAnnotation(before.released, granted, wanted),
 		renewal: string(v1alpha1.TokenRenewalCredential), syncedAt: before.syncedAt, unpeered: l.requester.unpeered,
@@ -109,6 +115,7 @@ func (l *Link) Request(ctx context.Context, wanted map[string]string, granted []
 		}
 		next.syncedAt = now
 	}
+
 	l.mu.Lock()
 	l.requested = next
 	l.mu.Unlock()
@@ -156,9 +163,11 @@ func releasedAnnotation(before string, granted []v1alpha1.TenantNamespace, wante
 		}
 		changed = changed || keep == previous.Has(string(ns.UID))
 	}
+
 	if !changed {
 		return before
 	}
+
 	slices.Sort(released)
 	return strings.Join(released, " ")
 }
@@ -172,14 +181,17 @@ func requestPatch(before, wanted *requests) []byte {
 			data[name] = remoteName
 		}
 	}
+
 	for name := range before.names {
 		if _, ok := wanted.names[name]; !ok {
 			data[name] = nil
 		}
 	}
+
 	if len(data) > 0 {
 		patch["data"] = data
 	}
+
 	annotations := map[string]any{}
 	if wanted.released != before.released {
 		annotations[v1alpha1.AnnotationReleased] = wanted.released
@@ -187,21 +199,25 @@ func requestPatch(before, wanted *requests) []byte {
 			annotations[v1alpha1.AnnotationReleased] = nil
 		}
 	}
+
 	if wanted.renewal != before.renewal {
 		annotations[v1alpha1.AnnotationTokenRenewal] = wanted.renewal
 	}
+
 	if wanted.unpeered != before.unpeered {
 		annotations[v1alpha1.AnnotationUnpeered] = nil
 		if wanted.unpeered {
 			annotations[v1alpha1.AnnotationUnpeered] = "true"
 		}
 	}
+
 	if len(annotations) > 0 {
 		patch["metadata"] = map[string]any{"annotations": annotations}
 	}
 	if len(patch) == 0 {
 		return nil
 	}
+
 	text, err := json.Marshal(patch)
 	if err != nil {
 		panic(err) // strings and nil always marshal

@@ -63,6 +63,7 @@ func TestReleasedAnnotation(t *testing.T) {
 		}
 		return out
 	}
+
 	for name, row := range map[string]struct {
 		before  string
 		granted []v1alpha1.TenantNamespace

@@ -69,11 +69,13 @@ func (l *Link) SetCredentials(credentials []string) { l.tokens.credentials.Store
 func (t *tokenSource) Token() (*oauth2.Token, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	now := time.Now()
 	valid := t.current != nil && now.Before(t.current.Expiry)
 	if valid && (!isRenewalDue(t.fetched, t.current.Expiry, now) || now.Before(t.retryAt)) {
 		return t.current, nil
 	}
+
 	fresh, err := t.request()
 	if err != nil {
 		if valid {
@@ -82,6 +84,7 @@ func (t *tokenSource) Token() (*oauth2.Token, error) {
 		}
 		return nil, err
 	}
+
 	t.current = fresh
 	t.fetched = now
 	return fresh, nil
@@ -111,6 +114,7 @@ func (t *tokenSource) requestWith(ctx context.Context, credential string) (*oaut
 	if err != nil {
 		return nil, err
 	}
+
 	namespace := t.endpoint.TenantNamespace
 	seconds := int64(tokenSeconds)
 	response, err := client.ServiceAccounts(namespace).CreateToken(ctx, v1alpha1.TenantAccount,

@@ -101,10 +101,12 @@ func (l *Link) PublishNetwork(network *v1alpha1.ClusterNetwork) {
 	if err != nil {
 		panic(err) // plain strings always marshal
 	}
+
 	l.publisher.mu.Lock()
 	same := string(payload) == string(l.publisher.payload)
 	l.publisher.payload = payload
 	l.publisher.mu.Unlock()
+
 	if same {
 		return
 	}
@@ -122,6 +124,7 @@ func (l *Link) publishLoop(ctx context.Context) {
 	)
 	timer := time.NewTimer(maxBackoff)
 	timer.Stop()
+
 	wait := initialBackoff
 	for {
 		select {
@@ -131,9 +134,11 @@ func (l *Link) publishLoop(ctx context.Context) {
 			wait = initialBackoff
 		case <-timer.C:
 		}
+
 		l.publisher.mu.Lock()
 		payload := string(l.publisher.payload)
 		l.publisher.mu.Unlock()
+
 		if err := l.writeNetwork(ctx, payload); err != nil {
 			if ctx.Err() == nil {
 				l.log.Warn("failed to publish the local network to the peer", zap.String("peer", l.name), zap.Error(err))
@@ -142,6 +147,7 @@ func (l *Link) publishLoop(ctx context.Context) {
 			wait = min(2*wait, maxBackoff)
 			continue
 		}
+
 		wait = initialBackoff
 		timer.Reset(networkResyncInterval)
 	}
@@ -151,6 +157,7 @@ func (l *Link) publishLoop(ctx context.Context) {
 func (l *Link) writeNetwork(ctx context.Context, payload string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	configMaps := l.Client.CoreV1().ConfigMaps(l.endpoint.TenantNamespace)
 	have, err := configMaps.Get(ctx, v1alpha1.NetworkConfigMap, metav1.GetOptions{})
 	if err != nil {
@@ -159,6 +166,7 @@ func (l *Link) writeNetwork(ctx context.Context, payload string) error {
 	if have.Data[v1alpha1.NetworkKey] == payload {
 		return nil
 	}
+
 	patch, err := json.Marshal(map[string]any{"data": map[string]string{v1alpha1.NetworkKey: payload}})
 	if err != nil {
 		return err

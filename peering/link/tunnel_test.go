@@ -30,10 +30,12 @@ func TestLink_ViaTunnel(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { names.Store(r.Host+" "+r.TLS.ServerName, true) }))
 	server.StartTLS()
 	defer server.Close()
+
 	l := &Link{endpoint: v1alpha1.APIEndpoint{Server: "https://127.0.0.1:1", Via: v1alpha1.APIViaTunnel}}
 	l.dialer = connrotation.NewDialer(l.dialPeer)
 	l.streamDialer = connrotation.NewDialer(l.dialPeer)
 	config := l.config()
+
 	// the test certificate has other names; ServerName is still sent
 	config.CAData = nil
 	config.Insecure = true
@@ -41,6 +43,7 @@ func TestLink_ViaTunnel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	get := func() error {
 		resp, err := client.Get(config.Host + "/readyz")
 		if err == nil {
@@ -48,19 +51,23 @@ func TestLink_ViaTunnel(t *testing.T) {
 		}
 		return err
 	}
+
 	if err := get(); !errors.Is(err, errNoAddress) {
 		t.Errorf("before the address is known: %v, want %v", err, errNoAddress)
 	}
+
 	l.SetTunnelAddress(server.Listener.Addr().String())
 	if err := get(); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, ok := names.Load("kubernetes.default.svc kubernetes.default.svc"); !ok {
 		names.Range(func(k, _ any) bool {
 			t.Errorf("got host and server name %s", k)
 			return true
 		})
 	}
+
 	l.SetTunnelAddress("127.0.0.1:1")
 	if err := get(); err == nil {
 		t.Error("the address changed, but the old connection is still used")
@@ -73,10 +80,12 @@ func TestLink_Same(t *testing.T) {
 	named := direct
 	tunnel.Via = v1alpha1.APIViaTunnel
 	named.Via = v1alpha1.APIDirect
+
 	l := &Link{endpoint: direct}
 	if l.Same(&tunnel) || !l.Same(&named) {
 		t.Error("a link must be recreated if and only if spec.api.via changes")
 	}
+
 	named.TLSServerName = "api.internal"
 	if l.Same(&named) {
 		t.Error("the link is kept although the TLS server name changed")
@@ -93,6 +102,7 @@ func TestPublishNetwork(t *testing.T) {
 		peer.PrependReactor("patch", "configmaps", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return broken.Load(), nil, errors.New("connection refused")
 		})
+
 		l := &Link{name: "cloud", Client: peer, log: zap.NewNop(), publisher: newNetworkPublisher(),
 			endpoint: v1alpha1.APIEndpoint{TenantNamespace: configMap.Namespace}}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -100,10 +110,12 @@ func TestPublishNetwork(t *testing.T) {
 		wg.Go(func() { l.publishLoop(ctx) })
 		defer wg.Wait()
 		defer cancel()
+
 		advance := func(d time.Duration) {
 			<-time.After(d)
 			synctest.Wait()
 		}
+
 		patches := func() (n int) {
 			for _, a := range peer.Actions() {
 				if a.GetVerb() == "patch" {
@@ -113,6 +125,7 @@ func TestPublishNetwork(t *testing.T) {
 			peer.ClearActions()
 			return n
 		}
+
 		read := func() string {
 			have, err := peer.CoreV1().ConfigMaps(configMap.Namespace).Get(t.Context(), configMap.Name, metav1.GetOptions{})
 			if err != nil {
@@ -120,27 +133,32 @@ func TestPublishNetwork(t *testing.T) {
 			}
 			return have.Data[v1alpha1.NetworkKey]
 		}
+
 		one := &v1alpha1.ClusterNetwork{SampleNodes: []string{"192.168.1.1"}}
 		l.PublishNetwork(one)
 		advance(time.Minute)
 		if got := patches(); got < 4 || got > 8 {
 			t.Errorf("%d attempts in a minute with an unreachable peer", got)
 		}
+
 		broken.Store(false)
 		advance(time.Minute)
 		want := `{"sampleNodes":["192.168.1.1"]}`
 		if diff := cmp.Diff(want, read()); diff != "" || patches() != 1 {
 			t.Errorf("after the peer recovered (-want +got):\n%s", diff)
 		}
+
 		l.PublishNetwork(one.DeepCopy())
 		advance(time.Hour)
 		if got := patches(); got != 0 {
 			t.Errorf("%d writes although nothing changed", got)
 		}
+
 		configMap.Data = map[string]string{v1alpha1.NetworkKey: "{}"}
 		if _, err := peer.CoreV1().ConfigMaps(configMap.Namespace).Update(t.Context(), configMap, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		advance(networkResyncInterval)
 		if diff := cmp.Diff(want, read()); diff != "" {
 			t.Errorf("after an external edit (-want +got):\n%s", diff)

@@ -28,6 +28,7 @@ func LocalAliases(spec *v1alpha1.PeeringSpec) []address.Alias {
 	if !HasTunnel(spec) || spec.Tunnel.Remote == nil {
 		return nil
 	}
+
 	aliases := validAliases(ParseAliases(spec.Tunnel.Remote.Aliases))
 	var out []address.Alias
 	for _, r := range Prefixes(spec.Tunnel.Remote.SeenRanges) {
@@ -86,12 +87,14 @@ func OwnPods(p *v1alpha1.Peering) []netip.Prefix {
 	if p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return nil
 	}
+
 	var out []netip.Prefix
 	for _, r := range p.Status.Tunnel.Local.Ranges {
 		if cidr, err := netip.ParsePrefix(r.CIDR); err == nil && r.Kind == v1alpha1.RangePods {
 			out = append(out, cidr.Masked())
 		}
 	}
+
 	slices.SortFunc(out, netip.Prefix.Compare)
 	return out
 }
@@ -101,6 +104,7 @@ func OwnAPI(p *v1alpha1.Peering, own *address.Table) netip.AddrPort {
 	if own == nil || p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return netip.AddrPort{}
 	}
+
 	for _, r := range p.Status.Tunnel.Local.Ranges {
 		cidr, err := netip.ParsePrefix(r.CIDR)
 		if r.Kind != v1alpha1.RangeAPI || err != nil {
@@ -110,6 +114,7 @@ func OwnAPI(p *v1alpha1.Peering, own *address.Table) netip.AddrPort {
 			return netip.AddrPortFrom(alias, apiPort)
 		}
 	}
+
 	return netip.AddrPort{}
 }
 
@@ -121,6 +126,7 @@ func APIAddress(spec *v1alpha1.PeeringSpec) string {
 	if !HasTunnel(spec) || spec.Tunnel.Remote == nil {
 		return ""
 	}
+
 	table := PeerAddressTable(spec)
 	for _, r := range spec.Tunnel.Remote.Ranges {
 		p, err := netip.ParsePrefix(r.CIDR)
@@ -131,6 +137,7 @@ func APIAddress(spec *v1alpha1.PeeringSpec) string {
 			return netip.AddrPortFrom(alias, apiPort).String()
 		}
 	}
+
 	return ""
 }
 

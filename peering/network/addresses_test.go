@@ -36,11 +36,13 @@ func TestPeerAddressTable(t *testing.T) {
 					got = alias.String()
 				}
 			}
+
 			if diff := cmp.Diff([]string{row.pod, row.api}, []string{got, APIAddress(&p.Spec)}); diff != "" {
 				t.Errorf("pod and API server (-want +got):\n%s", diff)
 			}
 		})
 	}
+
 	none := v1alpha1.PeeringSpec{}
 	if !PeerAddressTable(&none).Equal(&address.Table{}) || APIAddress(&none) != "" {
 		t.Error("a Peering without a tunnel maps addresses")
@@ -65,6 +67,7 @@ func TestOwnPods(t *testing.T) {
 	if got := OwnPods(p); got != nil {
 		t.Errorf("without a network: %v", got)
 	}
+
 	p.Status.Tunnel = &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{Ranges: []v1alpha1.NetworkRange{
 		{CIDR: "10.245.0.0/16", Kind: v1alpha1.RangePods}, {CIDR: "192.168.1.0/24", Kind: v1alpha1.RangeNodes},
 		{CIDR: "10.96.0.1/32", Kind: v1alpha1.RangeAPI}, {CIDR: "10.244.0.0/16", Kind: v1alpha1.RangePods},

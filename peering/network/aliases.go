@@ -20,6 +20,7 @@ func managedAliases(e metav1.ManagedFieldsEntry) map[string]bool {
 	if e.FieldsV1 == nil || !bytes.Contains(e.FieldsV1.GetRawBytes(), []byte(`"f:aliases"`)) {
 		return nil
 	}
+
 	var fields struct {
 		Spec struct {
 			Tunnel struct {
@@ -30,6 +31,7 @@ func managedAliases(e metav1.ManagedFieldsEntry) map[string]bool {
 	if json.Unmarshal(e.FieldsV1.GetRawBytes(), &fields) != nil {
 		return nil
 	}
+
 	out := map[string]bool{}
 	for key, owned := range fields.Spec.Tunnel.Aliases {
 		var k struct{ Range string }
@@ -60,6 +62,7 @@ func ownersOf(p *v1alpha1.Peering) aliasOwners {
 			}
 		}
 	}
+
 	var out aliasOwners
 	for _, a := range p.Spec.Tunnel.Aliases {
 		as, known := byController[a.Range]
@@ -72,6 +75,7 @@ func ownersOf(p *v1alpha1.Peering) aliasOwners {
 			out.shared = append(out.shared, a)
 		}
 	}
+
 	return out
 }
 
@@ -111,6 +115,7 @@ func Allocate(p *v1alpha1.Peering, o Occupied, pools []netip.Prefix) Allocated {
 	if len(Paths(&p.Status)) == 0 { // an alias chosen just before the CIDR was accepted is not in use yet
 		previous = slices.DeleteFunc(previous, func(a address.Alias) bool { return a.Range != a.As && slices.Contains(accepted, a.Range) })
 	}
+
 	request := address.Request{
 		Peer: p.Spec.ClusterID, Fixed: ParseAliases(owners.manual), Previous: previous,
 		Own: o.Own, Used: slices.Concat(o.Used, o.Taken), Avoid: slices.Concat(o.SeenAs, o.Besides), Routed: o.Routed, Pools: pools,
@@ -118,6 +123,7 @@ func Allocate(p *v1alpha1.Peering, o Occupied, pools []netip.Prefix) Allocated {
 	if o.GiveWay {
 		request.Used = slices.Concat(request.Used, o.SeenAs)
 	}
+
 	keep := shortcutExclusions(p, o.All)
 	for _, r := range p.Spec.Tunnel.Remote.Ranges {
 		for _, prefix := range Prefixes([]string{r.CIDR}) {
@@ -127,6 +133,7 @@ func Allocate(p *v1alpha1.Peering, o Occupied, pools []netip.Prefix) Allocated {
 			})
 		}
 	}
+
 	var out Allocated
 	out.All, out.Err = address.Allocate(request)
 	for _, a := range out.All {
@@ -135,6 +142,7 @@ func Allocate(p *v1alpha1.Peering, o Occupied, pools []netip.Prefix) Allocated {
 			out.Apply = append(out.Apply, entry)
 		}
 	}
+
 	byRange := func(a, b v1alpha1.Alias) int { return strings.Compare(a.Range, b.Range) }
 	slices.SortFunc(owners.allocated, byRange)
 	slices.SortFunc(out.Apply, byRange)
@@ -176,6 +184,7 @@ func (o Occupied) TakenCIDRs() []string {
 	if o.Clash() == nil && !o.Crowded {
 		return nil
 	}
+
 	var overlapping, others []string
 	for _, taken := range slices.Concat(o.Used, o.Conflict.Taken) {
 		if slices.ContainsFunc(o.SeenAs, taken.Overlaps) {
@@ -184,6 +193,7 @@ func (o Occupied) TakenCIDRs() []string {
 			others = append(others, taken.String())
 		}
 	}
+
 	slices.Sort(overlapping)
 	slices.Sort(others)
 	out := slices.Compact(append(overlapping, others...)) // the overlapping ones must survive truncation
@@ -202,6 +212,7 @@ func (o Occupied) Clash() error {
 			}
 		}
 	}
+
 	if len(o.Conflict.Aliases) > 0 {
 		a := o.Conflict.Aliases[0]
 		return fmt.Errorf("the peer maps the local CIDR %s to %s, which overlaps another CIDR of this cluster or an older peer's alias for one. It was "+

@@ -71,6 +71,7 @@ func (r LocalCIDRs) announced(withExternal bool) []v1alpha1.NetworkRange {
 	if withExternal {
 		nodes = slices.Concat(nodes, r.Outside)
 	}
+
 	remaining := max(0, address.MaxCIDRs-len(nodes)-len(r.Pods)-len(r.API))
 	for _, part := range []struct {
 		kind   v1alpha1.RangeKind
@@ -80,6 +81,7 @@ func (r LocalCIDRs) announced(withExternal bool) []v1alpha1.NetworkRange {
 			out = append(out, v1alpha1.NetworkRange{CIDR: p.String(), Kind: part.kind})
 		}
 	}
+
 	for _, other := range r.Beyond[:min(remaining, len(r.Beyond))] {
 		out = append(out, v1alpha1.NetworkRange{CIDR: other.String(), Kind: v1alpha1.RangeNodes, StandsFor: other.StandsFor})
 	}
@@ -94,11 +96,13 @@ func (s ClusterNetworkInfo) Ranges() LocalCIDRs {
 	for _, a := range s.API {
 		out.API = append(out.API, Single(a))
 	}
+
 	nodeAddrs := s.nodeAddrs()
 	pods := s.Pods
 	if pods == nil {
 		pods = s.clusterPodCIDRs(slices.Concat(EnclosingCIDRs(nodeAddrs, NodeBits4, NodeBits6), out.Services, out.API))
 	}
+
 	pods = address.Merge(usable(pods))
 	for bits := NodeBits4; ; bits-- {
 		out.Nodes = address.Merge(EnclosingCIDRs(nodeAddrs, bits, bits-NodeBits4+NodeBits6))
@@ -107,6 +111,7 @@ func (s ClusterNetworkInfo) Ranges() LocalCIDRs {
 			break
 		}
 	}
+
 	out.Outside = s.externalEndpoints(out)
 	return out
 }
@@ -200,6 +205,7 @@ func (s ClusterNetworkInfo) clusterPodCIDRs(others []netip.Prefix) []netip.Prefi
 			groups[wide] = append(groups[wide], p)
 		}
 	}
+
 	var out []netip.Prefix
 	for wide, parts := range groups {
 		switch cover := address.Cover(parts); {
@@ -211,6 +217,7 @@ func (s ClusterNetworkInfo) clusterPodCIDRs(others []netip.Prefix) []netip.Prefi
 			out = append(out, parts...)
 		}
 	}
+
 	return address.Merge(out)
 }
 
@@ -268,6 +275,7 @@ func (s ClusterNetworkInfo) endpoints(slot int, configured []string) (udp, tls [
 		}
 		return configured[slot : slot+1], configured[slot : slot+1]
 	}
+
 	hosts := s.gatewayHosts(slot)
 	if svc := s.Service[slot]; svc != nil {
 		udp = serviceEndpoints(svc, corev1.ProtocolUDP, hosts)
@@ -276,6 +284,7 @@ func (s ClusterNetworkInfo) endpoints(slot int, configured []string) (udp, tls [
 			return udp, tls
 		}
 	}
+
 	list := endpointsAt(hosts, cmp.Or(s.Port, v1alpha1.TunnelPort)+slot)
 	return list, list
 }
@@ -287,6 +296,7 @@ func (s ClusterNetworkInfo) gatewayHosts(slot int) []string {
 	slices.SortStableFunc(nodes, func(a, b *corev1.Node) int {
 		return trueFirst(a.Name == s.Holder[slot], b.Name == s.Holder[slot])
 	})
+
 	var out []string
 	for _, kind := range []corev1.NodeAddressType{corev1.NodeExternalIP, corev1.NodeInternalIP} {
 		for _, n := range nodes {
@@ -297,6 +307,7 @@ func (s ClusterNetworkInfo) gatewayHosts(slot int) []string {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -331,6 +342,7 @@ func serviceEndpoints(svc *corev1.Service, protocol corev1.Protocol, hosts []str
 	case svc.Spec.Type == corev1.ServiceTypeNodePort && svc.Spec.Ports[i].NodePort > 0:
 		return endpointsAt(hosts, int(svc.Spec.Ports[i].NodePort))
 	}
+
 	return nil
 }
 
@@ -355,6 +367,7 @@ func (s ClusterNetworkInfo) sampleNodes() []string {
 			others = append(others, addrs[0].String())
 		}
 	}
+
 	out := gateways[:min(len(gateways), max(maxSamples/2, maxSamples-len(others)))]
 	return append(slices.Clip(out), others[:min(len(others), maxSamples-len(out))]...)
 }
@@ -372,6 +385,7 @@ func (s ClusterNetworkInfo) Sampled() (out []*corev1.Node) {
 			}
 		}
 	}
+
 	return out
 }
 

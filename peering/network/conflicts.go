@@ -27,6 +27,7 @@ func Conflicts(p *v1alpha1.Peering, all []*v1alpha1.Peering) Conflict {
 	for _, cidr := range own {
 		prior = append(prior, address.Alias{Range: cidr, As: cidr})
 	}
+
 	for _, other := range all {
 		switch {
 		case other.Name == p.Name:
@@ -36,6 +37,7 @@ func Conflicts(p *v1alpha1.Peering, all []*v1alpha1.Peering) Conflict {
 			newer = append(newer, aliasesFor(other, own)...)
 		}
 	}
+
 	var out Conflict
 	var kept []netip.Prefix
 	for _, a := range aliasesFor(p, own) {
@@ -45,9 +47,11 @@ func Conflicts(p *v1alpha1.Peering, all []*v1alpha1.Peering) Conflict {
 			kept = append(kept, a.As)
 		}
 	}
+
 	if len(out.Aliases) == 0 {
 		return out
 	}
+
 	for _, b := range slices.Concat(prior, newer) {
 		if !slices.ContainsFunc(kept, b.As.Overlaps) { // the peer moves every alias that overlaps a taken CIDR
 			out.Taken = append(out.Taken, b.As)

@@ -24,6 +24,7 @@ func peeringWithAliases(name string, created int64, as [3]string) *v1alpha1.Peer
 		remote.SeenRanges = append(remote.SeenRanges, r.CIDR)
 		remote.Aliases = append(remote.Aliases, v1alpha1.Alias{Range: r.CIDR, As: as[i]})
 	}
+
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name, CreationTimestamp: metav1.Unix(created, 0)}}
 	p.Spec.Tunnel = &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Remote: remote}
 	p.Status.Tunnel = &v1alpha1.TunnelStatus{Local: local}
@@ -53,6 +54,7 @@ func TestConflicts(t *testing.T) {
 			if got := Conflicts(older, all); len(got.Aliases)+len(got.Taken) > 0 || len(RoutableAliases(older, all)) != 3 {
 				t.Errorf("the older peer has to move: %v", got)
 			}
+
 			o := Occupied{SeenAs: OwnAliases(newer), Conflict: Conflicts(newer, all)}
 			var unrouted, moved []netip.Prefix
 			for _, a := range LocalAliases(&newer.Spec) {
@@ -63,6 +65,7 @@ func TestConflicts(t *testing.T) {
 					moved = append(moved, a.As)
 				}
 			}
+
 			if fmt.Sprint(unrouted) != row.want || fmt.Sprint(moved) != row.want || (o.Clash() != nil) != (row.want != "[]") {
 				t.Errorf("not routed %v, asked to move %v, error %v; want %s", unrouted, moved, o.Clash(), row.want)
 			}

@@ -48,6 +48,7 @@ func LinkLocalLast(list []netip.AddrPort) []netip.AddrPort {
 			out = append(out, a)
 		}
 	}
+
 	return append(out, local...)
 }
 
@@ -65,6 +66,7 @@ func DNSServices(services []corev1.Service) []netip.AddrPort {
 			out = append(out, netip.AddrPortFrom(a, dnsPort))
 		}
 	}
+
 	return out
 }
 
@@ -77,10 +79,12 @@ func (c DNSConfig) TenantDNS(spec *v1alpha1.PeeringSpec, status *v1alpha1.Peerin
 	if !HasTunnel(spec) || status.Tunnel == nil || status.Tunnel.Local == nil || len(c.Upstream) == 0 {
 		return nil
 	}
+
 	var upstream []string
 	for _, a := range c.Upstream[:min(len(c.Upstream), maxUpstreams)] {
 		upstream = append(upstream, a.String())
 	}
+
 	ranges := status.Tunnel.Local.Ranges
 	// in a flat network, pods are in the node CIDRs
 	for _, kind := range []v1alpha1.RangeKind{v1alpha1.RangePods, v1alpha1.RangeNodes} {

@@ -20,6 +20,7 @@ func TestDNSConfig_TenantDNS(t *testing.T) {
 	}
 	noUpstream := enabled
 	noUpstream.Upstream = nil
+
 	v4 := v1alpha1.NetworkRange{CIDR: "10.1.0.0/16",
 		Kind: v1alpha1.RangePods}
 	v6 := v1alpha1.NetworkRange{CIDR: "fd00:1::/56", Kind: v1alpha1.RangePods}
@@ -46,12 +47,14 @@ func TestDNSConfig_TenantDNS(t *testing.T) {
 				want = &v1alpha1.TenantDNS{Nameservers: []string{row.want}, ClusterDomain: "cluster.local",
 					Upstream: []string{"10.43.0.10:53"}}
 			}
+
 			got := row.config.TenantDNS(&v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Mode: row.mode}}, status)
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("announced (-want +got):\n%s", diff)
 			}
 		})
 	}
+
 	if got := enabled.TenantDNS(&v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{}}, &v1alpha1.PeeringStatus{}); got != nil {
 		t.Errorf("without a status: %v", got)
 	}
@@ -68,6 +71,7 @@ func TestDNSServices(t *testing.T) {
 		}
 		return svc
 	}
+
 	others := []corev1.Service{service("metrics-server", "metrics-server", "10.43.0.3", 443),
 		service("coredns-metrics", "kube-dns", "10.43.0.4", 9153),
 		service("external-dns", "bind", "10.43.0.5", 53), service("node-local-dns", "kube-dns", corev1.ClusterIPNone, 53)}
@@ -95,6 +99,7 @@ func TestAnnouncedDNS(t *testing.T) {
 	if want := []netip.Addr{netip.MustParseAddr("169.254.83.53")}; !slices.Equal(got, want) || domain != "cluster.local" {
 		t.Errorf("%v %q", got, domain)
 	}
+
 	for _, dns := range []*v1alpha1.TenantDNS{nil, {Nameservers: []string{"169.254.83.53"}, ClusterDomain: "not a domain"},
 		{Nameservers: []string{"169.254.83.53"}}} {
 		if got, domain := AnnouncedDNS(dns); got != nil || domain != "" {

@@ -25,6 +25,7 @@ func FromInvitation(clusterID string, local, known, invited *v1alpha1.ClusterNet
 			return expected
 		}
 	}
+
 	return nil
 }
 
@@ -45,6 +46,7 @@ func expectAliases(clusterID string, local, remote *v1alpha1.ClusterNetwork) *v1
 	for _, r := range remote.Ranges {
 		occupied.Own = append(occupied.Own, Prefixes([]string{r.CIDR})...)
 	}
+
 	out := remote.DeepCopy()
 	out.Aliases = Allocate(atPeer, occupied, nil).Apply
 	out.SeenRanges = nil

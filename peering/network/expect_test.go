@@ -27,6 +27,7 @@ func afterReceiving(n *v1alpha1.ClusterNetwork, peerID string, remote *v1alpha1.
 		Own:  peeringtest.Ranges("10.244.0.0/16", "192.168.1.0/24", "10.96.0.0/12"),
 		Used: Prefixes(used), SeenAs: OwnAliases(p), Taken: Prefixes(remote.TakenRanges),
 	}, nil).Apply
+
 	n = n.DeepCopy()
 	n.Aliases = p.Spec.Tunnel.Aliases
 	for _, a := range n.Aliases {
@@ -71,6 +72,7 @@ func TestFromInvitation_ManyTenants(t *testing.T) {
 		if got := FromInvitation(id, answered, invited, invited).Aliases; !slices.Equal(got, allocated.Aliases) {
 			t.Errorf("tenant %s expects %v, and the provider allocates %v", id, got, allocated.Aliases)
 		}
+
 		for _, a := range allocated.Aliases {
 			used = append(used, a.As)
 		}

@@ -31,6 +31,7 @@ func HomeNetworks(declared []v1alpha1.HomeNetwork, own []netip.Prefix) (cidrs []
 		if err == nil {
 			err = address.Check([]netip.Prefix{cidr})
 		}
+
 		switch i := slices.IndexFunc(own, func(o netip.Prefix) bool { return contains(o, cidr) }); {
 		case err != nil:
 			problems = append(problems, fmt.Sprintf("network %s: declare a smaller CIDR of unicast addresses",
@@ -42,6 +43,7 @@ func HomeNetworks(declared []v1alpha1.HomeNetwork, own []netip.Prefix) (cidrs []
 			cidrs = append(cidrs, cidr)
 		}
 	}
+
 	slices.SortFunc(cidrs, netip.Prefix.Compare)
 	var outermost []netip.Prefix
 	for _, cidr := range cidrs {
@@ -86,10 +88,12 @@ func NetworkAliases(p *v1alpha1.Peering, own, used, pools []netip.Prefix) (out [
 	if p.Spec.Share == nil || p.Spec.Tunnel.Remote == nil {
 		return nil
 	}
+
 	request := address.Request{Peer: p.Spec.ClusterID + "/networks", Previous: TenantNetworks(p), Own: own, Used: used, Pools: pools}
 	if pools == nil {
 		request.Pools = address.DefaultPools()[1:]
 	}
+
 	announced := Prefixes(p.Spec.Tunnel.Remote.Networks)
 	addresses := 0.0
 	var accepted []netip.Prefix
@@ -98,6 +102,7 @@ func NetworkAliases(p *v1alpha1.Peering, own, used, pools []netip.Prefix) (out [
 		if cidr.Addr().Is4() {
 			size = math.Exp2(float64(32 - cidr.Bits()))
 		}
+
 		if address.Check(append(slices.Clip(accepted), cidr)) == nil && addresses+size <= maxNetworkAddresses &&
 			len(OverlappingCIDRs(own, cidr)) <= maxExceptions {
 			accepted = append(accepted, cidr)
@@ -105,6 +110,7 @@ func NetworkAliases(p *v1alpha1.Peering, own, used, pools []netip.Prefix) (out [
 			request.Ranges = append(request.Ranges, address.PeerCIDR{Prefix: cidr, AlwaysAlias: true})
 		}
 	}
+
 	aliases, _ := address.Allocate(request) // a CIDR without an alias is answered as refused
 	for _, cidr := range announced {
 		answer := v1alpha1.NetworkAlias{Range: cidr.String()}
@@ -114,6 +120,7 @@ func NetworkAliases(p *v1alpha1.Peering, own, used, pools []netip.Prefix) (out [
 		}
 		out = append(out, answer)
 	}
+
 	return out
 }
 
@@ -161,6 +168,7 @@ func HomeZones(declared []string, clusterDomains ...string) (zones, problems []s
 			zones = append(zones, zone)
 		}
 	}
+
 	return zones, problems
 }
 
@@ -174,6 +182,7 @@ func checkNetworks(n *v1alpha1.ClusterNetwork) error {
 		cidrs = append(append(cidrs, a.Range, a.As), a.Except...)
 		tooMany = tooMany || len(a.Except) > maxExceptions
 	}
+
 	if tooMany || slices.ContainsFunc(cidrs, func(cidr string) bool { return len(cidr) > maxCIDRLength }) {
 		return fmt.Errorf("more than %d networks, or an invalid one", v1alpha1.MaxHomeNetworks)
 	}
@@ -185,5 +194,6 @@ func checkNetworks(n *v1alpha1.ClusterNetwork) error {
 		func(zone string) bool { return len(zone) > validation.DNS1123SubdomainMaxLength }) {
 		return fmt.Errorf("more than %d DNS zones, or an invalid one", v1alpha1.MaxDNSZones)
 	}
+
 	return nil
 }

@@ -60,11 +60,13 @@ func CompleteKeys(have Secrets) (missing Secrets, public []string, err error) {
 		}
 		missing[secret][name] = key
 	}
+
 	if key := have.Gossip(); len(key) == 0 {
 		add(v1alpha1.TunnelSecret, keyGossip, random(gossipBytes))
 	} else if len(key) != gossipBytes {
 		return nil, nil, badKey(v1alpha1.TunnelSecret, keyGossip)
 	}
+
 	secret := have.SlotSecretName()
 	for slot := range v1alpha1.MaxSlots {
 		name := fmt.Sprint(keySlot, slot)
@@ -72,12 +74,14 @@ func CompleteKeys(have Secrets) (missing Secrets, public []string, err error) {
 			add(secret, name, newPrivateKey())
 			continue
 		}
+
 		key, err := publicKey(have[secret][name])
 		if err != nil {
 			return nil, nil, badKey(secret, name)
 		}
 		public = append(public, key)
 	}
+
 	return missing, public, nil
 }
 
@@ -99,6 +103,7 @@ func KeyTaken(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, localKeys []
 					"of one of them to generate new keys", ErrKey, slot, v1alpha1.TunnelSecret, v1alpha1.GatewaySecret,
 					v1alpha1.SystemNamespace)
 			}
+
 			for _, other := range all {
 				if other.Name != p.Name && HasKey(RemoteGateways(other), key) && (!HasKey(RemoteGateways(p), key) || other.OlderThan(p)) {
 					return fmt.Errorf("%w: the key of its gateway slot %d belongs to Peering %s, which is not affected",
@@ -107,6 +112,7 @@ func KeyTaken(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, localKeys []
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -88,12 +88,15 @@ func TestClusterNetworkInfo_ExternalEndpoints(t *testing.T) {
 		Services: peeringtest.Ranges("10.96.0.0/12"),
 		Outside:  Addrs([]string{"10.77.7.7", "10.100.0.1", "10.244.9.9", "192.168.1.77"}),
 	}
+
 	if got := s.Ranges().Outside; len(got) != 1 || got[0].String() != "10.77.7.7/32" {
 		t.Errorf("external endpoints: %v", got)
 	}
+
 	for i := range 200 {
 		s.Outside = append(s.Outside, Addrs([]string{fmt.Sprintf("10.78.0.%d", i)})...)
 	}
+
 	n := &v1alpha1.ClusterNetwork{Ranges: s.Ranges().announced(true)}
 	if err := Check(n); err != nil || len(n.Ranges) < 50 {
 		t.Errorf("%d CIDRs: %v", len(n.Ranges), err)
@@ -119,6 +122,7 @@ func TestClusterNetworkInfo_Endpoints(t *testing.T) {
 			"203.0.113.10"), peeringtest.Gateway(peeringtest.NetNode("b", []string{"192.168.1.11", "fd00:a::11"})),
 		peeringtest.NetNode("c", []string{"192.168.1.12"}),
 	}
+
 	service := func(kind corev1.ServiceType, ingress ...corev1.LoadBalancerIngress) map[int]*corev1.Service {
 		return map[int]*corev1.Service{0: {
 			Spec: corev1.ServiceSpec{Type: kind, Ports: []corev1.ServicePort{
@@ -127,6 +131,7 @@ func TestClusterNetworkInfo_Endpoints(t *testing.T) {
 			Status: corev1.ServiceStatus{LoadBalancer: corev1.LoadBalancerStatus{Ingress: ingress}},
 		}}
 	}
+
 	for name, row := range map[string]struct {
 		info       ClusterNetworkInfo
 		slot       int
@@ -172,6 +177,7 @@ func TestClusterNetworkInfo_SlotsAndSamples(t *testing.T) {
 	if s.Slots() != 0 {
 		t.Error("slots without a gateway")
 	}
+
 	for i := range 12 {
 		n := peeringtest.NetNode(fmt.Sprint("n", i), []string{fmt.Sprintf("192.168.1.%d", i)})
 		if i < 6 {
@@ -179,6 +185,7 @@ func TestClusterNetworkInfo_SlotsAndSamples(t *testing.T) {
 		}
 		s.Nodes = append(s.Nodes, n)
 	}
+
 	for wanted, want := range map[int]int{0: 6, 1: 1, 3: 3, 8: 6} {
 		t.Run(fmt.Sprint(wanted), func(t *testing.T) {
 			s.Gateways = wanted
@@ -187,10 +194,12 @@ func TestClusterNetworkInfo_SlotsAndSamples(t *testing.T) {
 			}
 		})
 	}
+
 	want := []string{"192.168.1.0", "192.168.1.1", "192.168.1.2", "192.168.1.3", "192.168.1.6", "192.168.1.7", "192.168.1.8", "192.168.1.9"}
 	if diff := cmp.Diff(want, s.sampleNodes()); diff != "" {
 		t.Errorf("samples (-want +got):\n%s", diff)
 	}
+
 	s.Nodes = s.Nodes[:6]
 	if got := s.sampleNodes(); len(got) != 6 {
 		t.Errorf("samples of 6 gateways alone: %v", got)
@@ -203,10 +212,12 @@ func TestClusterNetworkInfo_NoPodRange(t *testing.T) {
 	if got := s.NoPodRange(s.Ranges()); got != "" {
 		t.Errorf("unexpected warning %q", got)
 	}
+
 	s.PodNets = append(s.PodNets, peeringtest.Ranges("10.7.0.0/24")...)
 	if got := s.NoPodRange(s.Ranges()); !strings.Contains(got, "10.7.0.0/24") || !strings.Contains(got, "--pod-ranges") {
 		t.Errorf("warning for a pod outside the CIDRs: %q", got)
 	}
+
 	s = ClusterNetworkInfo{Nodes: []*corev1.Node{peeringtest.NetNode("a", []string{"192.168.1.10"})}}
 	if got := s.NoPodRange(s.Ranges()); !strings.Contains(got, "--pod-ranges") {
 		t.Errorf("warning without podCIDRs: %q", got)
@@ -221,6 +232,7 @@ func TestCompleteKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	slots := keys[gatewayOnly]
 	all := func(gossip bool) map[string][]byte {
 		out := maps.Clone(slots)
@@ -229,6 +241,7 @@ func TestCompleteKeys(t *testing.T) {
 		}
 		return out
 	}
+
 	without := func(name string, data map[string][]byte) map[string][]byte {
 		delete(data, name)
 		return data
@@ -252,6 +265,7 @@ func TestCompleteKeys(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var generated map[string][]string
 			for secret, keys := range missing {
 				if generated == nil {
@@ -259,6 +273,7 @@ func TestCompleteKeys(t *testing.T) {
 				}
 				generated[secret] = slices.Sorted(maps.Keys(keys))
 			}
+
 			if diff := cmp.Diff(row.want, generated); diff != "" {
 				t.Errorf("generated keys (-want +got):\n%s", diff)
 			}
@@ -268,6 +283,7 @@ func TestCompleteKeys(t *testing.T) {
 			}
 		})
 	}
+
 	slots["slot-3"] = []byte("no key")
 	if _, _, err := CompleteKeys(keys); err == nil || !strings.Contains(err.Error(), "slot-3") ||
 		!strings.Contains(err.Error(), gatewayOnly) {
@@ -333,6 +349,7 @@ func TestParseNetwork(t *testing.T) {
 			}
 		})
 	}
+
 	if n, err := Parse(""); n != nil || err != nil {
 		t.Errorf("empty text: %v, %v", n, err)
 	}
@@ -347,10 +364,12 @@ func TestAllocate_FieldOwnership(t *testing.T) {
 	if !fresh.Write || fresh.Err != nil || len(fresh.Apply) != 3 {
 		t.Fatalf("new Peering: %+v", fresh)
 	}
+
 	all := fresh.Apply
 	if again := Allocate(peeringtest.PeeringWith(all, nil, nil), Occupied{Own: own}, nil); again.Write {
 		t.Errorf("nothing changed, but %v is written", again.Apply)
 	}
+
 	index := func(r string) int {
 		for i, a := range all {
 			if a.Range == r {
@@ -360,6 +379,7 @@ func TestAllocate_FieldOwnership(t *testing.T) {
 		t.Fatalf("%s has no alias", r)
 		return 0
 	}
+
 	pods := index("10.244.0.0/16")
 	edited := append([]v1alpha1.Alias{}, all...)
 	edited[pods].As = "10.55.0.0/16"
@@ -368,15 +388,18 @@ func TestAllocate_FieldOwnership(t *testing.T) {
 		(manual.All[0].As.String() != "10.55.0.0/16" && manual.All[1].As.String() != "10.55.0.0/16") {
 		t.Errorf("manual alias: %+v", manual)
 	}
+
 	coOwned := Allocate(peeringtest.PeeringWith(edited, nil, []string{"10.244.0.0/16"}), Occupied{Own: own}, nil)
 	if coOwned.Write || len(coOwned.Apply) != 3 || coOwned.Apply[2].As != "10.55.0.0/16" {
 		t.Errorf("an edited alias must be applied with the edit, or it would be deleted: %+v", coOwned)
 	}
+
 	taken := Allocate(peeringtest.PeeringWith(edited, []string{"10.244.0.0/16"}, nil),
 		Occupied{Own: append(own, peeringtest.Ranges("10.55.7.0/24")...)}, nil)
 	if taken.Err == nil || len(taken.All) != 2 {
 		t.Errorf("a manual alias that overlaps a local CIDR: %+v", taken)
 	}
+
 	patch, err := AliasPatch(peeringtest.PeeringWith(nil, nil, nil), nil)
 	if want := `{"apiVersion":"spillway.dev/v1alpha1","kind":"Peering","metadata":{"name":"cloud","resourceVersion":"7","uid":"uid"},"spec":{"tunnel":{"aliases":[]}}}`; err != nil ||
 		string(patch) != want {
@@ -420,11 +443,13 @@ func TestAllocate_Accepted(t *testing.T) {
 			if row.hasPaths {
 				p.Status.Tunnel = &v1alpha1.TunnelStatus{Paths: []v1alpha1.TunnelPath{{}}}
 			}
+
 			row.o.Own = append(row.o.Own, own...)
 			out := Allocate(p, row.o, nil)
 			if out.Err != nil || len(out.All) != 1 {
 				t.Fatalf("%+v", out)
 			}
+
 			got := out.All[0].As
 			if (row.want != "" && got.String() != row.want) ||
 				(row.want == "" && (got.String() == pods || !Prefixes([]string{"100.64.0.0/10"})[0].Overlaps(got))) {
@@ -433,6 +458,7 @@ func TestAllocate_Accepted(t *testing.T) {
 			if address.Overlapping([]netip.Prefix{got}, row.o.Routed) {
 				t.Errorf("alias is %s, where nodes have a route", got)
 			}
+
 			p.Spec.Tunnel.Aliases = out.Apply
 			again := peeringtest.PeeringWith(out.Apply, nil, nil)
 			again.Spec.Tunnel.Remote = p.Spec.Tunnel.Remote
@@ -452,6 +478,7 @@ func TestKeyTaken(t *testing.T) {
 		p.Spec.Tunnel = &v1alpha1.Tunnel{Remote: gatewaysOf(keys...)}
 		return p
 	}
+
 	localKeys := []string{"ours-0", "ours-1"}
 	for name, row := range map[string]struct {
 		self      *v1alpha1.Peering
@@ -495,6 +522,7 @@ func TestAllocate_Collision(t *testing.T) {
 			pods = a
 		}
 	}
+
 	same := peeringtest.Ranges(pods.As)
 	for name, row := range map[string]struct {
 		before []v1alpha1.Alias
@@ -517,6 +545,7 @@ func TestAllocate_Collision(t *testing.T) {
 			if out.Err != nil || len(out.All) != 3 {
 				t.Fatalf("%+v", out)
 			}
+
 			moved := !slices.ContainsFunc(out.All, func(a address.Alias) bool { return a.As.String() == pods.As })
 			if moved != row.moves {
 				t.Errorf("got %v, previously %v: moved %t, want %t", out.All, pods, moved, row.moves)
@@ -526,6 +555,7 @@ func TestAllocate_Collision(t *testing.T) {
 			}
 		})
 	}
+
 	manual := Allocate(peeringtest.PeeringWith(all, []string{pods.Range}, nil), Occupied{Own: own, SeenAs: same, GiveWay: true}, nil)
 	if manual.Err == nil {
 		t.Error("no error for a manual alias that the peer has taken")

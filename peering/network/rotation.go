@@ -100,6 +100,7 @@ func PeerKeyState(p *v1alpha1.Peering, local []v1alpha1.GatewaySlot) v1alpha1.Pe
 	if inactive || len(local) == 0 || len(RemoteGateways(p)) == 0 {
 		return v1alpha1.PeerKeysNoTunnel
 	}
+
 	switch remote := p.Spec.Tunnel.Remote; {
 	case slices.Equal(remote.SeenKeys, PublicKeys(local)):
 		return v1alpha1.PeerKeysAcknowledged
@@ -143,6 +144,7 @@ func (r Rotation) NextStep(all []*v1alpha1.Peering) RotationStep {
 	case !hasNext:
 		return RotationGenerate
 	}
+
 	local := r.Keys.gateways(r.Slots)
 	waiting := slices.ContainsFunc(all, func(p *v1alpha1.Peering) bool {
 		state := PeerKeyState(p, local)
@@ -178,5 +180,6 @@ func (s Secrets) RotationData(step RotationStep) map[string][]byte {
 			data[next] = nil
 		}
 	}
+
 	return data
 }

@@ -74,6 +74,7 @@ func TestRotation_NextStep(t *testing.T) {
 			if step := r.NextStep([]*peering{peerThatSaw("now-0", "next-0"), p}); step != row.step {
 				t.Errorf("step %q, want %q", step, row.step)
 			}
+
 			var want *v1alpha1.KeyRotation
 			if row.state != "" {
 				want = &v1alpha1.KeyRotation{Request: "b", Switched: r.Rotated == "b", Peer: row.state}
@@ -94,6 +95,7 @@ func TestSecrets_RotationData(t *testing.T) {
 			delete(s, v1alpha1.GatewaySecret)
 			maps.Copy(slots, s[secret])
 			s[secret] = slots
+
 			apply := func(step RotationStep) (current, next []string) {
 				maps.Copy(slots, s.RotationData(step))
 				maps.DeleteFunc(slots, func(_ string, value []byte) bool { return value == nil })
@@ -103,11 +105,13 @@ func TestSecrets_RotationData(t *testing.T) {
 				}
 				return current, s.NextPublic()
 			}
+
 			first, _ := apply(RotationNone)
 			apply(RotationGenerate)
 			if current, next := apply(RotationCancel); !slices.Equal(current, first) || next != nil {
 				t.Errorf("canceled: current %v and next %v, want %v and none", current, next, first)
 			}
+
 			current, announced := apply(RotationGenerate)
 			if !slices.Equal(current, first) || len(announced) != v1alpha1.MaxSlots || slices.Equal(announced, first) {
 				t.Errorf("generated: current %v and next %v, want %v and new ones", current, announced, first)

@@ -73,6 +73,7 @@ func DesiredShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut 
 	if len(from) == 0 || !HasTunnel(&to.Spec) || to.Spec.Tunnel.Remote == nil {
 		return nil
 	}
+
 	var out []Shortcut
 	digests := podCIDRsByDigest(to)
 	for _, tenant := range from {
@@ -85,6 +86,7 @@ func DesiredShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcut 
 			}
 		}
 	}
+
 	slices.SortFunc(out, func(a, b Shortcut) int { return a.Alias.As.Compare(b.Alias.As) })
 	return out[:min(len(out), address.MaxCIDRs)]
 }
@@ -106,6 +108,7 @@ func RequestedShortcuts(by *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcu
 	if !HasTunnel(&by.Spec) || by.Spec.Tunnel.Remote == nil || len(by.Spec.Tunnel.Remote.Shortcuts) == 0 {
 		return nil
 	}
+
 	digests := podCIDRsByDigest(by)
 	isInPeer := func(r v1alpha1.NetworkRange) bool { return digests[r.StandsFor].IsValid() }
 	var out []Shortcut
@@ -114,6 +117,7 @@ func RequestedShortcuts(by *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcu
 		if err != nil || len(validAliases([]address.Alias{alias})) == 0 {
 			continue
 		}
+
 		for _, tenant := range transitTenants(all) {
 			if tenant.Name != by.Name && CIDRDigest(tenant.Spec.ClusterID, alias.Range) == s.Tenant &&
 				slices.ContainsFunc(tenant.Spec.Tunnel.Remote.Ranges, isInPeer) {
@@ -121,6 +125,7 @@ func RequestedShortcuts(by *v1alpha1.Peering, all []*v1alpha1.Peering) []Shortcu
 			}
 		}
 	}
+
 	return out
 }
 
@@ -141,14 +146,17 @@ func (o Occupied) AcceptShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering,
 	if len(requested) == 0 {
 		return nil, false
 	}
+
 	used := slices.Clone(o.Used)
 	for _, a := range PeerAliases(&to.Spec) {
 		used = append(used, a.As)
 	}
+
 	var moving []netip.Prefix
 	if YieldsTo(to.Status.ClusterID, to.Spec.ClusterID) {
 		moving = transitAliases(all)
 	}
+
 	var localAliases []address.Alias // other clusters' aliases for local CIDRs
 	for _, p := range all {
 		localAliases = append(localAliases, LocalAliases(&p.Spec)...)
@@ -156,6 +164,7 @@ func (o Occupied) AcceptShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering,
 			localAliases = append(localAliases, s.Alias)
 		}
 	}
+
 	for _, s := range requested {
 		a := s.Alias
 		as := []netip.Prefix{s.Alias.As}
@@ -170,6 +179,7 @@ func (o Occupied) AcceptShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering,
 			localAliases = append(localAliases, a)
 		}
 	}
+
 	slices.Sort(open)
 	return open, conflict
 }
@@ -198,10 +208,12 @@ func shortcutExclusions(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) map[s
 	if len(transitTenants([]*v1alpha1.Peering{tenant})) == 0 {
 		return out
 	}
+
 	for _, p := range all {
 		if p.Name == tenant.Name || !HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil {
 			continue
 		}
+
 		used := Prefixes(p.Spec.Tunnel.Remote.TakenRanges)
 		if YieldsTo(p.Status.ClusterID, p.Spec.ClusterID) {
 			for _, s := range RequestedShortcuts(p, all) {
@@ -211,6 +223,7 @@ func shortcutExclusions(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) map[s
 		if len(used) == 0 {
 			continue
 		}
+
 		digests := podCIDRsByDigest(p)
 		for _, r := range tenant.Spec.Tunnel.Remote.Ranges {
 			if digests[r.StandsFor].IsValid() {
@@ -218,6 +231,7 @@ func shortcutExclusions(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) map[s
 			}
 		}
 	}
+
 	return out
 }
 
@@ -251,6 +265,7 @@ func ShortcutSourceCIDRs(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) []st
 			}
 		}
 	}
+
 	slices.Sort(out)
 	return slices.Compact(out)
 }
@@ -264,6 +279,7 @@ func AffectsShortcuts(before, after *v1alpha1.Peering) bool {
 			after.Spec.Tunnel.Remote != nil && len(after.Spec.Tunnel.Remote.OpenShortcuts) > 0
 		return !slices.Equal(acceptedAliases(before), acceptedAliases(after)) || (tunnelChanged && hasOpenShortcuts)
 	}
+
 	return slices.ContainsFunc([]*v1alpha1.Peering{before, after}, func(p *v1alpha1.Peering) bool {
 		if p == nil || p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil {
 			return false

@@ -30,6 +30,7 @@ func twoPeers() (west, far []*v1alpha1.Peering) {
 		return v1alpha1.NetworkRange{CIDR: as, Kind: v1alpha1.RangeNodes,
 			StandsFor: CIDRDigest("id-of-"+owner, netip.MustParsePrefix("10.1.0.0/16"))}
 	}
+
 	tenant := func(r v1alpha1.NetworkRange, as string) *v1alpha1.Peering {
 		return shortcutPeering("home", func(p *v1alpha1.Peering) {
 			p.Spec.Share = &v1alpha1.Share{}
@@ -37,12 +38,14 @@ func twoPeers() (west, far []*v1alpha1.Peering) {
 			p.Spec.Tunnel.Aliases = []v1alpha1.Alias{{Range: "10.1.0.0/16", As: "100.70.0.0/16"}, {Range: r.CIDR, As: as}}
 		})
 	}
+
 	peer := func(name, as string) *v1alpha1.Peering {
 		return shortcutPeering(name, func(p *v1alpha1.Peering) {
 			p.Spec.Borrow = &v1alpha1.Borrow{}
 			p.Spec.Tunnel.Aliases = []v1alpha1.Alias{{Range: "10.1.0.0/16", As: as}}
 		})
 	}
+
 	return []*v1alpha1.Peering{tenant(transit("100.80.0.0/16", "far"), "100.90.0.0/16"), peer("far", "100.71.0.0/16")},
 		[]*v1alpha1.Peering{tenant(transit("100.81.0.0/16", "west"), "100.91.0.0/16"), peer("west", "100.72.0.0/16")}
 }
@@ -58,6 +61,7 @@ func TestShortcuts_Negotiation(t *testing.T) {
 		}
 		return out
 	}
+
 	const want = "home: 10.1.0.0/16 as 100.90.0.0/16; "
 	if got := text(wanted); got != want {
 		t.Fatalf("desired: %q", got)
@@ -65,6 +69,7 @@ func TestShortcuts_Negotiation(t *testing.T) {
 	if got := text(ActiveShortcuts(west[1], west)); got != "" {
 		t.Errorf("active before far has accepted it: %q", got)
 	}
+
 	far[1].Spec.Tunnel.Remote.Shortcuts = ShortcutsToAPI(wanted)
 	if got := text(RequestedShortcuts(far[1], far)); got != want {
 		t.Fatalf("requested: %q", got)
@@ -72,10 +77,12 @@ func TestShortcuts_Negotiation(t *testing.T) {
 	if got := ShortcutSourceCIDRs(far[0], far); got != nil {
 		t.Errorf("west reaches home's pods in far before anything is open: %v", got)
 	}
+
 	open, conflict := Occupied{}.AcceptShortcuts(far[1], far, LocalCIDRs{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
 	if diff := cmp.Diff([]string{"100.90.0.0/16"}, open); diff != "" || conflict {
 		t.Fatalf("open (conflict %t):\n%s", conflict, diff)
 	}
+
 	far[1].Status.Tunnel = &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{OpenShortcuts: open}}
 	if got := text(AcceptedShortcuts(far[1], far)); got != want {
 		t.Errorf("accepted: %q", got)
@@ -83,6 +90,7 @@ func TestShortcuts_Negotiation(t *testing.T) {
 	if diff := cmp.Diff([]string{"100.72.0.0/16"}, ShortcutSourceCIDRs(far[0], far)); diff != "" {
 		t.Errorf("source CIDRs in far:\n%s", diff)
 	}
+
 	west[1].Spec.Tunnel.Remote.OpenShortcuts = open
 	if got := text(ActiveShortcuts(west[1], west)); got != want {
 		t.Errorf("active: %q", got)
@@ -90,6 +98,7 @@ func TestShortcuts_Negotiation(t *testing.T) {
 	if diff := cmp.Diff("[100.90.0.0/16]", fmt.Sprint(ReachedDirectly(west[0], west))); diff != "" {
 		t.Errorf("CIDRs reached directly:\n%s", diff)
 	}
+
 	west[1].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionFalse}}
 	if got := text(ActiveShortcuts(west[1], west)); got != "" {
 		t.Errorf("active while the tunnel is down: %q", got)
@@ -162,6 +171,7 @@ func TestShortcuts_Move(t *testing.T) {
 		FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:tunnel":{"f:aliases":{
 			"k:{\"range\":\"10.1.0.0/16\"}":{"f:range":{},"f:as":{}},"k:{\"range\":\"100.80.0.0/16\"}":{"f:range":{},"f:as":{}}}}}}`),
 	}}
+
 	aliases := func() (pods, transit string) {
 		for _, a := range Allocate(home, Occupied{All: west}, nil).All {
 			switch a.Range.String() {
@@ -173,9 +183,11 @@ func TestShortcuts_Move(t *testing.T) {
 		}
 		return pods, transit
 	}
+
 	if pods, transit := aliases(); pods != "100.70.0.0/16" || transit != "100.90.0.0/16" {
 		t.Errorf("aliases move without a reason: %s and %s", pods, transit)
 	}
+
 	west[1].Spec.Tunnel.Remote.TakenRanges = []string{"100.70.0.0/16", "100.90.0.0/16"}
 	if pods, transit := aliases(); pods != "100.70.0.0/16" || transit == "100.90.0.0/16" || transit == "" {
 		t.Errorf("aliases are %s and %s, want the first as before and the second somewhere else", pods, transit)
@@ -200,16 +212,19 @@ func TestShortcuts_SameAlias(t *testing.T) {
 			sides := [][]*v1alpha1.Peering{west, far}
 			west[1].Status.ClusterID = "id-of-west"
 			far[1].Status.ClusterID = "id-of-far"
+
 			state := ""
 			stableRounds := 0
 			for round := 0; stableRounds < 3; round++ {
 				if round > 12 {
 					t.Fatalf("no convergence: %s", state)
 				}
+
 				var announced []v1alpha1.ClusterNetwork
 				for _, side := range sides {
 					announced = append(announced, reconcileSide(side, pools))
 				}
+
 				next := ""
 				for i, side := range sides {
 					received := announced[1-i]
@@ -219,12 +234,14 @@ func TestShortcuts_SameAlias(t *testing.T) {
 					remote.TakenRanges = received.TakenRanges
 					next += fmt.Sprintln(side[0].Spec.Tunnel.Aliases, received.OpenShortcuts, received.TakenRanges)
 				}
+
 				stableRounds++
 				if next != state {
 					state = next
 					stableRounds = 0
 				}
 			}
+
 			for _, side := range sides {
 				if len(ActiveShortcuts(side[1], side)) != 1 {
 					t.Errorf("no shortcut: %s", state)
@@ -242,10 +259,12 @@ func reconcileSide(side []*v1alpha1.Peering, pools []netip.Prefix) v1alpha1.Clus
 	for _, a := range home.Spec.Tunnel.Aliases {
 		keys += fmt.Sprintf(`,"k:{\"range\":\"%s\"}":{"f:range":{},"f:as":{}}`, a.Range)
 	}
+
 	home.ManagedFields = []metav1.ManagedFieldsEntry{{
 		Manager: v1alpha1.FieldManagerAddress, Operation: metav1.ManagedFieldsOperationApply,
 		FieldsV1: metav1.NewFieldsV1(`{"f:spec":{"f:tunnel":{"f:aliases":{` + keys[1:] + `}}}}`),
 	}}
+
 	o := Occupied{All: side}
 	found := Allocate(home, o, pools).All
 	home.Spec.Tunnel.Aliases = nil
@@ -253,6 +272,7 @@ func reconcileSide(side []*v1alpha1.Peering, pools []netip.Prefix) v1alpha1.Clus
 		home.Spec.Tunnel.Aliases = append(home.Spec.Tunnel.Aliases, v1alpha1.Alias{Range: a.Range.String(), As: a.As.String()})
 		o.Used = append(o.Used, a.As)
 	}
+
 	var open []string
 	open, o.Crowded = o.AcceptShortcuts(peer, side, LocalCIDRs{Pods: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16")}})
 	announced := v1alpha1.ClusterNetwork{Shortcuts: ShortcutsToAPI(DesiredShortcuts(peer, side)), OpenShortcuts: open,
@@ -270,6 +290,7 @@ func TestShortcuts_UnverifiedClusterID(t *testing.T) {
 		for _, p := range []*v1alpha1.Peering{west[i], far[i]} {
 			p.Annotations = map[string]string{v1alpha1.AnnotationClusterIDUnverified: "true"}
 		}
+
 		desired := DesiredShortcuts(west[1], west)
 		requested := RequestedShortcuts(far[1], far)
 		if len(desired)+len(requested) > 0 {

@@ -29,6 +29,7 @@ func Parse(text string) (*v1alpha1.ClusterNetwork, error) {
 	if len(text) > maxNetworkBytes {
 		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrInvalidNetwork, len(text), maxNetworkBytes)
 	}
+
 	var n v1alpha1.ClusterNetwork
 	if err := json.Unmarshal([]byte(text), &n); err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrInvalidNetwork, err)
@@ -55,6 +56,7 @@ func CheckRanges(n *v1alpha1.ClusterNetwork) error {
 		if err != nil || p.String() != r.CIDR {
 			return fmt.Errorf("%q is not a canonical CIDR", r.CIDR)
 		}
+
 		switch r.Kind {
 		case v1alpha1.RangePods, v1alpha1.RangeNodes:
 			if len(r.StandsFor) > digestLength {
@@ -69,6 +71,7 @@ func CheckRanges(n *v1alpha1.ClusterNetwork) error {
 		}
 		all = append(all, p)
 	}
+
 	return address.Check(all)
 }
 
@@ -76,6 +79,7 @@ func checkGateways(n *v1alpha1.ClusterNetwork) error {
 	if len(n.Gateways) > v1alpha1.MaxSlots || max(len(n.SampleNodes), len(n.SamplePods)) > maxSamples {
 		return fmt.Errorf("more than %d gateways, or more than %d sample nodes or pods", v1alpha1.MaxSlots, maxSamples)
 	}
+
 	for slot, g := range n.Gateways {
 		for _, list := range [][]string{g.Endpoints, g.TLSEndpoints} {
 			if len(list) > maxEndpoints {
@@ -88,6 +92,7 @@ func checkGateways(n *v1alpha1.ClusterNetwork) error {
 			}
 		}
 	}
+
 	return checkSamples(n)
 }
 
@@ -98,6 +103,7 @@ func checkSamples(n *v1alpha1.ClusterNetwork) error {
 			return fmt.Errorf("node address %q is invalid or duplicated", text)
 		}
 	}
+
 	var pods []string
 	for _, pod := range n.SamplePods {
 		if !isNewAddress(pod.Address, pods) || !isNewAddress(pod.Node, nil) {
@@ -120,6 +126,7 @@ func checkKeys(n *v1alpha1.ClusterNetwork) error {
 			return fmt.Errorf("the next key of gateway slot %d is invalid", slot)
 		}
 	}
+
 	if n.KeyVersion < 0 || n.KeyVersion > maxKeyVersion {
 		return fmt.Errorf("key version %d is out of range", n.KeyVersion)
 	}
@@ -153,6 +160,7 @@ func checkEndpoint(e string) error {
 	if a, err := netip.ParseAddr(host); err == nil && v1alpha1.IsNonRoutable(a) {
 		return fmt.Errorf("endpoint %s is not a routable unicast address", e)
 	}
+
 	return nil
 }
 
@@ -160,6 +168,7 @@ func checkAliases(n *v1alpha1.ClusterNetwork) error {
 	if len(n.Aliases) > address.MaxCIDRs || len(n.SeenRanges) > address.MaxCIDRs {
 		return fmt.Errorf("more than %d aliases", address.MaxCIDRs)
 	}
+
 	var list []address.Alias
 	for _, a := range n.Aliases {
 		parsed, err := parseAlias(a)
@@ -168,12 +177,14 @@ func checkAliases(n *v1alpha1.ClusterNetwork) error {
 		}
 		list = append(list, parsed)
 	}
+
 	if _, err := address.NewTable(list); err != nil {
 		return err
 	}
 	if max(len(n.TakenRanges), len(n.Shortcuts), len(n.OpenShortcuts)) > address.MaxCIDRs {
 		return fmt.Errorf("more than %d taken CIDRs or shortcuts", address.MaxCIDRs)
 	}
+
 	var shortcuts []string
 	for _, s := range n.Shortcuts {
 		alias, err := parseAlias(v1alpha1.Alias{Range: s.Range, As: s.As})
@@ -182,6 +193,7 @@ func checkAliases(n *v1alpha1.ClusterNetwork) error {
 		}
 		shortcuts = append(shortcuts, s.As)
 	}
+
 	for _, list := range [][]string{n.SeenRanges, n.TakenRanges, n.OpenShortcuts, shortcuts} {
 		for i, text := range list {
 			if _, err := netip.ParsePrefix(text); err != nil || slices.Contains(list[:i], text) {

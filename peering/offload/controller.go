@@ -73,18 +73,23 @@ func (c *Controller) Run(ctx context.Context) {
 		c.cfg.Log.Error("OffloadPolicy controller not started: policy status and unreadable objects are not reported", zap.Error(err))
 		return
 	}
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { reporter.peerings.Run(ctx) })
 	c.accounts = newServiceAccounts(c.cfg.Client)
 	wg.Go(func() { c.accounts.run(ctx) })
 	wg.Go(func() { c.reportKept(ctx, reporter.providerNames) })
 	defer c.cfg.Policies.Notify(c.enqueue)()
+
 	for namespace := range c.cfg.Policies.Governed() { // policies may have changed while no controller ran
 		c.enqueue(namespace)
 	}
+
 	ticker := time.NewTicker(statusInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -105,19 +110,23 @@ func (c *Controller) reconcile(ctx context.Context, peers []string) {
 	if !c.cfg.Policies.Synced() || len(policies) == 0 {
 		return
 	}
+
 	pods, complete := c.cfg.Pods.Pods()
 	if !complete {
 		return
 	}
+
 	byNamespace := map[string][]*corev1.Pod{}
 	for _, pod := range pods {
 		byNamespace[pod.Namespace] = append(byNamespace[pod.Namespace], pod)
 	}
+
 	for _, p := range policies {
 		namespace, ok := c.cfg.Pods.Namespace(p.Namespace)
 		if !ok || p.DeletionTimestamp != nil || v1alpha1.Unreadable(p, "") != "" {
 			continue
 		}
+
 		result := c.evaluate(p, namespace, byNamespace[p.Namespace])
 		status := result.status(p, c.cfg.Policies.Set(p.Namespace).Problem(p.Name), peers, metav1.Now())
 		c.accounts.setCondition(&status, result.pods)
@@ -156,6 +165,7 @@ func (c *Controller) evaluate(p *v1alpha1.OffloadPolicy, namespace *corev1.Names
 			e.violations = append(e.violations, policyViolation{pod, verdict.Refusal})
 		}
 	}
+
 	slices.SortFunc(e.violations, func(a, b policyViolation) int { return cmp.Compare(a.pod.Name, b.pod.Name) })
 	return e
 }
@@ -166,10 +176,12 @@ func (e evaluation) status(p *v1alpha1.OffloadPolicy, problem string, peers []st
 	s.ObservedGeneration = p.Generation
 	s.RemotePods = int32(e.total)
 	s.MisfitCount = int32(len(e.violations))
+
 	s.Misfits = nil
 	for _, v := range e.violations[:min(len(e.violations), v1alpha1.MaxMisfits)] {
 		s.Misfits = append(s.Misfits, v1alpha1.Misfit{Pod: v.pod.Name, Node: v.pod.Spec.NodeName, Message: v.message})
 	}
+
 	fits := metav1.Condition{
 		Type: v1alpha1.ConditionFits, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonAllFit, ObservedGeneration: p.Generation,
 		Message: "all remote pods comply with this policy", LastTransitionTime: now,
@@ -189,6 +201,7 @@ func (e evaluation) status(p *v1alpha1.OffloadPolicy, problem string, peers []st
 				len(e.violations), e.total)
 		}
 	}
+
 	meta.SetStatusCondition(&s.Conditions, fits)
 	meta.SetStatusCondition(&s.Conditions, readyCondition(p, fits, peers))
 	return s
@@ -215,6 +228,7 @@ func (c *Controller) evict(ctx context.Context, e evaluation) {
 			budget--
 		}
 	}
+
 	for _, v := range e.violations {
 		if budget <= 0 {
 			return
@@ -222,6 +236,7 @@ func (c *Controller) evict(ctx context.Context, e evaluation) {
 		if v.pod.DeletionTimestamp != nil {
 			continue
 		}
+
 		err := eviction.Evict(ctx, c.cfg.Client, v.pod, metav1.NewUIDPreconditions(string(v.pod.UID)))
 		switch {
 		case err == nil:

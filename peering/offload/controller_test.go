@@ -22,6 +22,7 @@ func TestPolicyStatus(t *testing.T) {
 		e.violations = append(e.violations,
 			policyViolation{&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("web-%02d", i)}}, "no longer"})
 	}
+
 	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Generation: 3}}
 	p.Status = e.status(p, "", nil, now)
 	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionFits)
@@ -29,14 +30,17 @@ func TestPolicyStatus(t *testing.T) {
 		len(p.Status.Misfits) != v1alpha1.MaxMisfits || p.Status.RemotePods != 80 {
 		t.Errorf("status: %+v", p.Status)
 	}
+
 	later := e.status(p, "", nil, metav1.NewTime(now.Add(time.Hour)))
 	if c := meta.FindStatusCondition(later.Conditions, v1alpha1.ConditionFits); !c.LastTransitionTime.Equal(&now) {
 		t.Errorf("an hour later the condition has changed at %s", c.LastTransitionTime)
 	}
+
 	p.Status = evaluation{total: 80}.status(p, "", nil, now)
 	if !meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionFits) || p.Status.Misfits != nil {
 		t.Errorf("all fit: %+v", p.Status)
 	}
+
 	p.Status = evaluation{}.status(p, "spec.podSelector cannot be read", nil, now)
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionFits); c.Reason != v1alpha1.ReasonSelectorInvalid {
 		t.Errorf("a selector that cannot be read: %+v", c)
@@ -84,9 +88,11 @@ func TestEvaluate_IgnoresMigratedPods(t *testing.T) {
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "db", Controller: &yes}}}},
 		{ObjectMeta: metav1.ObjectMeta{Name: "lone", Namespace: "shop"}},
 	}
+
 	for _, pod := range pods {
 		pod.Spec.NodeName = "far"
 	}
+
 	shop := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}
 	for to, want := range map[string][]string{"far": {"lone"}, "elsewhere": {"db-0", "lone"}} {
 		t.Run(to, func(t *testing.T) {
@@ -95,11 +101,13 @@ func TestEvaluate_IgnoresMigratedPods(t *testing.T) {
 			policies := &Policies{nodes: map[string]virtualNode{}, sets: map[string]policy.Set{
 				"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, []*v1alpha1.Migration{m})}}
 			policies.SetVirtualNode("far", "far", nil, true)
+
 			e := NewController(ControllerConfig{Policies: policies}).evaluate(p, shop, pods)
 			var got []string
 			for _, v := range e.violations {
 				got = append(got, v.pod.Name)
 			}
+
 			if diff := cmp.Diff(want, got); diff != "" || e.total != len(pods) {
 				t.Errorf("to %s, of %d pods: %s", to, e.total, diff)
 			}

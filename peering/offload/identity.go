@@ -49,6 +49,7 @@ func (s *serviceAccounts) setCondition(status *v1alpha1.OffloadPolicyStatus, pod
 		loop.Trigger(s.needed)
 		return
 	}
+
 	// The condition's message names no pod, so that the status is not rewritten whenever a pod is replaced.
 	message := ""
 	for _, pod := range pods {
@@ -57,10 +58,12 @@ func (s *serviceAccounts) setCondition(status *v1alpha1.OffloadPolicyStatus, pod
 			message = max(message, fmt.Sprintf("a pod %s: %s", f.Message, f.Action))
 		}
 	}
+
 	if message == "" {
 		meta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionIdentityKept)
 		return
 	}
+
 	meta.SetStatusCondition(&status.Conditions, metav1.Condition{Type: v1alpha1.ConditionIdentityKept, Status: metav1.ConditionFalse,
 		Reason: v1alpha1.ReasonCloudIdentity, Message: message, ObservedGeneration: status.ObservedGeneration})
 }

@@ -37,11 +37,13 @@ func (c *Controller) reportKept(ctx context.Context, providers func() []string) 
 	if wait.PollUntilContextCancel(ctx, time.Second, true, borrows) != nil {
 		return
 	}
+
 	client, err := metadata.NewForConfig(c.cfg.REST)
 	if err != nil {
 		c.cfg.Log.Error("cannot report Events for pods that are kept at home", zap.Error(err))
 		return
 	}
+
 	pods := informer.ListWatch(client, client.Resource(corev1.SchemeGroupVersion.WithResource("pods")),
 		func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelKeptAtHome })
 	streamKept(ctx, pods, c.cfg.Client, c.cfg.Log)
@@ -53,12 +55,14 @@ func streamKept(ctx context.Context, pods cache.ListerWatcher, client kubernetes
 	reported := lru.New(maxKeptEvents)
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() {
 		informer.Stream(ctx, "pods kept at home", pods, func(pod *metav1.PartialObjectMetadata) {
 			_, done := reported.Get(pod.UID)
 			if done || time.Since(pod.CreationTimestamp.Time) > keptMaxAge || pod.Annotations[v1alpha1.AnnotationPlacement] == "" {
 				return
 			}
+
 			reported.Add(pod.UID, nil)
 			select {
 			case queue <- keptEvent(pod):
@@ -67,6 +71,7 @@ func streamKept(ctx context.Context, pods cache.ListerWatcher, client kubernetes
 			}
 		})
 	})
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -89,6 +94,7 @@ func keptEvent(pod *metav1.PartialObjectMetadata) *corev1.Event {
 	if len(message) > maxMessageBytes {
 		message = strings.ToValidUTF8(message[:maxMessageBytes], "") + "…"
 	}
+
 	return &corev1.Event{
 		ObjectMeta:     metav1.ObjectMeta{Namespace: pod.Namespace, Name: fmt.Sprintf("kept-at-home.%s", pod.UID)},
 		InvolvedObject: corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},

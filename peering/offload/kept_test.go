@@ -25,6 +25,7 @@ func TestStreamKept_OneEventForEachNewPod(t *testing.T) {
 				CreationTimestamp: metav1.NewTime(time.Now().Add(-age)),
 				Annotations:       map[string]string{v1alpha1.AnnotationPlacement: "needs secret keys"}}}
 		}
+
 		young := kept("young", time.Second)
 		old := kept("old", 2*time.Hour)
 		client := informertest.NewClientset()
@@ -36,6 +37,7 @@ func TestStreamKept_OneEventForEachNewPod(t *testing.T) {
 				},
 				WatchFuncWithContext: func(context.Context, metav1.ListOptions) (watch.Interface, error) { return changes, nil },
 			}, client)
+
 			ctx, cancel := context.WithCancel(t.Context())
 			go streamKept(ctx, pods, client, zap.NewNop())
 			changes.Modify(&young)
@@ -46,6 +48,7 @@ func TestStreamKept_OneEventForEachNewPod(t *testing.T) {
 				t.Errorf("%d requests from %d processes", n, process)
 			}
 		}
+
 		events, err := client.CoreV1().Events("shop").List(t.Context(), metav1.ListOptions{})
 		if err != nil || len(events.Items) != 1 {
 			t.Fatalf("Events %v, error %v", events, err)

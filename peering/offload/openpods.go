@@ -19,9 +19,11 @@ func (p *Policies) OpenPods(peering *v1alpha1.Peering, namespaces []string, befo
 		}
 	}
 	p.mu.RUnlock()
+
 	if len(nodes) == 0 {
 		return slices.DeleteFunc(slices.Clone(before), func(o v1alpha1.OpenPodNamespace) bool { return !slices.Contains(namespaces, o.Name) })
 	}
+
 	disabledDigests := p.reader.DisabledDigests()
 	for _, name := range namespaces {
 		ns, found := p.reader.Namespace(name)
@@ -32,5 +34,6 @@ func (p *Policies) OpenPods(peering *v1alpha1.Peering, namespaces []string, befo
 			out = append(out, v1alpha1.OpenPodNamespace{Name: name, Rules: slices.Clip(rules), DisabledDigests: disabledDigests[name]})
 		}
 	}
+
 	return out
 }

@@ -55,6 +55,7 @@ func (c *Controller) evictOutdatedPods(ctx context.Context) {
 	if !c.cfg.Policies.Synced() {
 		return
 	}
+
 	for _, namespace := range c.changes.due(time.Now()) {
 		set := c.cfg.Policies.Set(namespace)
 		unscheduled := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", "").String()}

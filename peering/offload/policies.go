@@ -50,26 +50,32 @@ func NewPolicies(config *rest.Config) (*Policies, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	migrations, err := peeringclient.NewMigrations(config)
 	if err != nil {
 		return nil, err
 	}
+
 	peerings, err := peeringclient.New(config)
 	if err != nil {
 		return nil, err
 	}
+
 	objects, err := metadata.NewForConfig(config)
 	if err != nil {
 		return nil, err
 	}
+
 	kube, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return nil, err
 	}
+
 	transfers, err := peeringclient.NewVolumeTransfers(config)
 	if err != nil {
 		return nil, err
 	}
+
 	return newPolicies(client, cached.Clients{
 		Policies: client(""), Migrations: migrations(""), Transfers: transfers, Peerings: peerings, Metadata: objects, Kube: kube,
 	}), nil
@@ -183,8 +189,10 @@ func (p *Policies) SetVirtualNode(peer, node string, reported map[string]string,
 	p.mu.Lock()
 	oldObj, known := p.nodes[node]
 	p.nodes[node] = virtualNode{policy.VirtualNode{Peer: peer, Labels: labels}, labelsKnown}
+
 	governed := slices.Collect(maps.Keys(p.sets))
 	p.mu.Unlock()
+
 	if !known || oldObj.labelsKnown != labelsKnown || !maps.Equal(oldObj.Labels, labels) {
 		p.notifyHandlers(governed...)
 	}
@@ -215,6 +223,7 @@ func (p *Policies) Grant(ns *corev1.Namespace, node string) residency.Grant {
 	set := p.sets[ns.Name]
 	vnode := p.nodes[node]
 	p.mu.RUnlock()
+
 	peering, known := p.reader.Peering(vnode.Peer)
 	if !known {
 		g := set.Grant(ns, &v1alpha1.Peering{}, vnode.VirtualNode, false)
@@ -288,6 +297,7 @@ func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRu
 	set := p.sets[ns.Name]
 	vnode := p.nodes[node]
 	p.mu.RUnlock()
+
 	v := set.EvaluatePolicies(ns, pod, vnode.VirtualNode) // the scheduler used the node's current labels
 	rules := PodRules{Refusal: v.Refusal, RecreateAfter: v.RecreateAfter, Exempt: set.IsExempt(pod, vnode.Peer)}
 	if v.Patch != nil {
@@ -297,6 +307,7 @@ func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRu
 		rules.Env = v.Patch.Env
 		rules.PolicyMirrors = v.Patch.ImageMirrors
 	}
+
 	if peering, known := p.reader.Peering(vnode.Peer); known && peering.Spec.Borrow != nil {
 		rules.PeeringMirrors = peering.Spec.Borrow.ImageMirrors
 	}

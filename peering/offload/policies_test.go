@@ -73,6 +73,7 @@ func startPolicies(t *testing.T, s fakeMigrations) (*Policies, <-chan string) {
 		Metadata: metadataClient(), Kube: informertest.NewClientset()})
 	notified := make(chan string, 100)
 	p.Notify(func(namespace string) { notified <- namespace })
+
 	var running sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
 	running.Go(func() { p.Run(ctx) })
@@ -80,6 +81,7 @@ func startPolicies(t *testing.T, s fakeMigrations) (*Policies, <-chan string) {
 		cancel()
 		running.Wait()
 	})
+
 	if !cache.WaitForCacheSync(ctx.Done(), p.Synced) {
 		t.Fatal("the caches did not sync")
 	}
@@ -99,6 +101,7 @@ func TestPolicies_FollowMigrations(t *testing.T) {
 			t.Errorf("%s: governed: %s", when, diff)
 		}
 	}
+
 	expectNotified := func(when, namespace string) {
 		t.Helper()
 		select {
@@ -110,11 +113,13 @@ func TestPolicies_FollowMigrations(t *testing.T) {
 			t.Fatalf("%s: no notification", when)
 		}
 	}
+
 	first := []string{<-notified, <-notified}
 	slices.Sort(first)
 	if diff := cmp.Diff([]string{"blog", "shop"}, first); diff != "" || len(p.Migrations()) != 1 {
 		t.Errorf("initial notifications: %s", diff)
 	}
+
 	expectGoverned("before it begins", "blog", "shop")
 	version := func(v string, m *v1alpha1.Migration) *v1alpha1.Migration {
 		m.ResourceVersion = v
@@ -123,6 +128,7 @@ func TestPolicies_FollowMigrations(t *testing.T) {
 	s.changes.Modify(version("2", startedMigration("m", 0)))
 	expectNotified("it begins", "shop")
 	expectGoverned("it has begun", "blog", "shop")
+
 	progress := version("3", startedMigration("m", 0))
 	progress.Status.Moved = "1/3"
 	progress.Status.Workloads[0].Moved = 1
@@ -133,6 +139,7 @@ func TestPolicies_FollowMigrations(t *testing.T) {
 	expectNotified("it is paused", "shop")
 	s.changes.Modify(version("5", startedMigration("m", 50)))
 	expectNotified("it sends half", "shop")
+
 	refused := version("6", startedMigration("m", 50))
 	refused.Status.Phase = v1alpha1.MigrationRefused
 	s.changes.Modify(refused)
@@ -161,12 +168,14 @@ func TestPolicies_Open(t *testing.T) {
 			Spec: v1alpha1.OffloadPolicySpec{When: when}}
 		return policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)
 	}
+
 	p := &Policies{sets: map[string]policy.Set{
 		"shop": governed("shop", v1alpha1.OffloadAlways), "bank": governed("bank", v1alpha1.OffloadBurst),
 		"home": governed("home", v1alpha1.OffloadNever),
 		"shut": governed("shut", v1alpha1.OffloadAlways), "labelled": governed("labelled", v1alpha1.OffloadAlways),
 		"unknown": governed("unknown", v1alpha1.OffloadAlways),
 	}}
+
 	labels := map[string]map[string]string{"shut": {v1alpha1.LabelOffload: v1alpha1.OffloadDisabled}, "labelled": {v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}
 	got := p.Open(func(name string) (*corev1.Namespace, bool) {
 		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels[name]}}, name != "unknown"

@@ -16,12 +16,14 @@ func (u *unreadableReporter) providerNames() []string {
 	if !u.peerings.HasSynced() {
 		return nil
 	}
+
 	names := []string{}
 	for _, p := range u.peerings.List() {
 		if p.Spec.Borrow != nil && p.DeletionTimestamp == nil {
 			names = append(names, p.Name)
 		}
 	}
+
 	slices.Sort(names)
 	return names
 }
@@ -34,6 +36,7 @@ func readyCondition(p *v1alpha1.OffloadPolicy, fits metav1.Condition, peers []st
 		ObservedGeneration: p.Generation,
 		Message:            "this policy is applied to new pods", LastTransitionTime: fits.LastTransitionTime,
 	}
+
 	unknown := unknownPeers(p, peers)
 	switch {
 	case fits.Reason == v1alpha1.ReasonSelectorInvalid, fits.Status != metav1.ConditionTrue && p.Spec.Misfits == v1alpha1.MisfitsEvict:
@@ -45,14 +48,17 @@ func readyCondition(p *v1alpha1.OffloadPolicy, fits metav1.Condition, peers []st
 		if len(peers) > 0 {
 			known = "known peers: " + strings.Join(peers, ", ")
 		}
+
 		noun := "peer"
 		if len(unknown) > 1 {
 			noun = "peers"
 		}
+
 		c.Status = metav1.ConditionFalse
 		c.Reason = v1alpha1.ReasonPeerUnknown
 		c.Message = fmt.Sprintf("unknown %s %s; %s", noun, strings.Join(unknown, ", "), known)
 	}
+
 	return c
 }
 

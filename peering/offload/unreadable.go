@@ -45,10 +45,12 @@ func newUnreadableReporter(cfg ControllerConfig) (*unreadableReporter, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	migrations, err := peeringclient.NewMigrations(cfg.REST)
 	if err != nil {
 		return nil, err
 	}
+
 	u := &unreadableReporter{client: cfg.Client, log: cfg.Log, policies: cfg.Policies}
 	u.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings that may be unreadable",
 		ListWatch: informer.ListWatch(peerings, peerings, nil)})
@@ -62,6 +64,7 @@ func newUnreadableReporter(cfg ControllerConfig) (*unreadableReporter, error) {
 		default:
 			_, err = statuspatch.Replace(ctx, peerings, s, status, status)
 		}
+
 		return err
 	}
 	return u, nil
@@ -72,12 +75,15 @@ func (u *unreadableReporter) reportAll(ctx context.Context) {
 	for _, p := range u.policies.all() {
 		all = append(all, statusObject{p, v1alpha1.OffloadPolicyKind, p.Status.Conditions})
 	}
+
 	for _, m := range u.policies.Migrations() {
 		all = append(all, statusObject{m, v1alpha1.MigrationKind, m.Status.Conditions})
 	}
+
 	for _, p := range u.peerings.List() {
 		all = append(all, statusObject{p, v1alpha1.PeeringKind, p.Status.Conditions})
 	}
+
 	for _, s := range all {
 		if err := u.report(ctx, s); err != nil && ctx.Err() == nil {
 			u.log.Warn("unreadable object not reported", zap.String("kind", s.kind), zap.String("namespace", s.GetNamespace()),
@@ -93,6 +99,7 @@ func (u *unreadableReporter) report(ctx context.Context, s statusObject) error {
 	if len(message) > maxMessageBytes {
 		message = strings.ToValidUTF8(message[:maxMessageBytes], "") + "…"
 	}
+
 	if message == "" {
 		if !meta.RemoveStatusCondition(&conditions, v1alpha1.ConditionReadable) {
 			return nil
@@ -105,6 +112,7 @@ func (u *unreadableReporter) report(ctx context.Context, s statusObject) error {
 	} else if err := u.createEvent(ctx, s, message); err != nil {
 		return err
 	}
+
 	err := u.patchStatus(ctx, s, conditions)
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 		return nil // retried in the next reconcile
@@ -119,6 +127,7 @@ func (u *unreadableReporter) createEvent(ctx context.Context, s statusObject, me
 	fmt.Fprint(hash, s.GetUID(), message)
 	namespace := s.GetNamespace()
 	namespace = cmp.Or(namespace, metav1.NamespaceDefault)
+
 	_, err := u.client.CoreV1().Events(namespace).Create(ctx, &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: fmt.Sprintf("%s.%x", s.GetName(), hash.Sum64())},
 		InvolvedObject: corev1.ObjectReference{APIVersion: v1alpha1.GroupVersion.String(), Kind: s.kind,
@@ -131,5 +140,6 @@ func (u *unreadableReporter) createEvent(ctx context.Context, s statusObject, me
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("create an event on %s %s: %w", s.kind, s.GetName(), err)
 	}
+
 	return nil
 }

@@ -61,17 +61,20 @@ func (s *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		kind = "PartialObjectMetadata"
 		events = nil
 	}
+
 	if r.URL.Query().Get("watch") == "" {
 		fmt.Fprintf(w, `{"apiVersion":%q,"kind":"%sList","metadata":{"resourceVersion":"1"},"items":[%s]}`, version,
 			kind, strings.Join(policies, ","))
 		return
 	}
+
 	if r.URL.Query().Get("sendInitialEvents") == "true" {
 		for _, p := range policies {
 			fmt.Fprintf(w, `{"type":"ADDED","object":%s}`, p)
 		}
 		fmt.Fprintf(w, `{"type":"BOOKMARK","object":{"apiVersion":%q,"kind":%q,"metadata":{"resourceVersion":"1","annotations":{"k8s.io/initial-events-end":"true"}}}}`, version, kind)
 	}
+
 	for {
 		w.(http.Flusher).Flush()
 		select {
@@ -97,6 +100,7 @@ func TestPolicies_OneIsUnreadable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { policies.Run(ctx) })
@@ -105,6 +109,7 @@ func TestPolicies_OneIsUnreadable(t *testing.T) {
 		running.Wait()
 		server.Close()
 	}()
+
 	expectBursts := func(want string) {
 		t.Helper()
 		got := ""
@@ -121,6 +126,7 @@ func TestPolicies_OneIsUnreadable(t *testing.T) {
 		}
 		t.Fatalf("synced %t; policies are in effect in %q, want %q", policies.Synced(), got, want)
 	}
+
 	expectBursts("shop")
 	s.events <- `{"type":"MODIFIED","object":` + policyJSON("shop", "2", "Burst", "30") + `}`
 	s.events <- `{"type":"ADDED","object":` + policyJSON("blog", "3", "Burst", "3s") + `}`
@@ -136,6 +142,7 @@ func TestUnreadableReporter(t *testing.T) {
 	p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "typo", Namespace: "shop", UID: "u",
 		ResourceVersion: "1", Generation: 2}}
 	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionFits, Status: metav1.ConditionTrue}}
+
 	var patchErr error
 	u := &unreadableReporter{client: client, log: zaptest.NewLogger(t),
 		patchStatus: func(_ context.Context, s statusObject, conditions []metav1.Condition) error {
@@ -146,32 +153,38 @@ func TestUnreadableReporter(t *testing.T) {
 			written = append(written, fmt.Sprintf("%s@%s: %d conditions", s.kind, s.GetResourceVersion(), len(conditions)))
 			return nil
 		}}
+
 	report := func() {
 		t.Helper()
 		if err := u.report(t.Context(), statusObject{p, "OffloadPolicy", p.Status.Conditions}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	report()
 	if err := v1alpha1.SetUnreadable(p, map[string]string{"spec.burst.after": `"1d" is not a duration`}); err != nil {
 		t.Fatal(err)
 	}
+
 	patchErr = apierrors.NewConflict(v1alpha1.OffloadPolicyResource.GroupResource(), "typo", nil)
 	report()
 	patchErr = nil
 	report()
 	report()
+
 	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReadable)
 	if c == nil || c.Status != metav1.ConditionFalse || c.Message != `spec.burst.after: "1d" is not a duration` ||
 		c.ObservedGeneration != 2 {
 		t.Errorf("condition: %+v", c)
 	}
+
 	p.Annotations = nil
 	report()
 	report()
 	if diff := cmp.Diff([]string{"OffloadPolicy@1: 2 conditions", "OffloadPolicy@1: 1 conditions"}, written); diff != "" {
 		t.Error(diff)
 	}
+
 	events, err := client.CoreV1().Events("shop").List(t.Context(), metav1.ListOptions{})
 	if err != nil || len(events.Items) != 1 || events.Items[0].Type != corev1.EventTypeWarning ||
 		events.Items[0].InvolvedObject.Name != "typo" {

@@ -34,6 +34,7 @@ func Node(name string, change ...func(*corev1.Node)) *corev1.Node {
 			Conditions:  []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
 		},
 	}
+
 	for _, c := range change {
 		c(n)
 	}
@@ -83,6 +84,7 @@ func RemoteNetwork(change ...func(*v1alpha1.ClusterNetwork)) *v1alpha1.ClusterNe
 		Aliases:    []v1alpha1.Alias{{Range: "10.244.0.0/16", As: "100.64.0.0/16"}},
 		SeenRanges: []string{"10.244.0.0/16", "192.168.1.0/24"}, SampleNodes: []string{"192.168.5.1"},
 	}
+
 	for _, c := range change {
 		c(n)
 	}
@@ -100,26 +102,32 @@ func PeeringWith(aliases []v1alpha1.Alias, manual, edited []string) *v1alpha1.Pe
 		for r, fields := range keys {
 			entries[fmt.Sprintf(`k:{"range":%q}`, r)] = json.RawMessage(fields)
 		}
+
 		raw, err := json.Marshal(map[string]any{"f:spec": map[string]any{"f:tunnel": map[string]any{"f:aliases": entries}}})
 		if err != nil {
 			panic(err)
 		}
+
 		p.ManagedFields = append(p.ManagedFields,
 			metav1.ManagedFieldsEntry{Manager: manager, Operation: op, FieldsV1: metav1.NewFieldsV1(string(raw))})
 	}
+
 	controllerFields := map[string]string{}
 	userFields := map[string]string{}
 	for _, a := range aliases {
 		controllerFields[a.Range] = `{".":{},"f:as":{},"f:range":{}}`
 	}
+
 	for _, r := range manual {
 		delete(controllerFields, r)
 		userFields[r] = `{".":{},"f:as":{},"f:range":{}}`
 	}
+
 	for _, r := range edited {
 		controllerFields[r] = `{".":{},"f:range":{}}`
 		userFields[r] = `{"f:as":{}}`
 	}
+
 	record(v1alpha1.FieldManagerAddress, metav1.ManagedFieldsOperationApply, controllerFields)
 	record("kubectl-edit", metav1.ManagedFieldsOperationUpdate, userFields)
 	return p

@@ -67,12 +67,14 @@ func AssignCIDRs(in Input) Network {
 			nodeByIP[a] = entry.Node
 		}
 	}
+
 	source, declaredCIDRs := selectSource(in, nodeByIP)
 	cidrs := map[string][]netip.Prefix{}
 	index := newNodeIndex(declaredCIDRs)
 	for node, nodeCIDRs := range declaredCIDRs {
 		cidrs[node] = slices.Clone(nodeCIDRs)
 	}
+
 	misplaced := map[netip.Addr]string{} // IPs outside the declared CIDRs of their node
 	for a, node := range nodeByIP {
 		owner := index.find(a)
@@ -84,13 +86,16 @@ func AssignCIDRs(in Input) Network {
 			cidrs[owner] = excludeAddr(cidrs[owner], a)
 		}
 	}
+
 	cidrFor := func(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 	if source == Pods {
 		cidrFor = blockFunc(slices.Concat(in.Seats, in.Own))
 	}
+
 	for a, node := range misplaced {
 		cidrs[node] = append(cidrs[node], cidrFor(a))
 	}
+
 	for node := range cidrs {
 		cidrs[node] = address.Merge(cidrs[node])
 	}
@@ -108,6 +113,7 @@ func selectSource(in Input, nodeByIP map[netip.Addr]string) (Source, map[string]
 		if len(declared) == 0 {
 			continue
 		}
+
 		index := newNodeIndex(declared)
 		matches := 0
 		for a, node := range nodeByIP {
@@ -115,6 +121,7 @@ func selectSource(in Input, nodeByIP map[netip.Addr]string) (Source, map[string]
 				matches++
 			}
 		}
+
 		fits := 2*matches > total || total == 0
 		winsTie := matches == bestMatches && source == in.Before
 		if fits && (best == Pods || matches > bestMatches || winsTie) {
@@ -122,6 +129,7 @@ func selectSource(in Input, nodeByIP map[netip.Addr]string) (Source, map[string]
 			bestMatches = matches
 		}
 	}
+
 	return best, in.Declared[best]
 }
 
@@ -157,6 +165,7 @@ func blockFunc(entries []NodeAddrs) func(netip.Addr) netip.Prefix {
 		}
 		return netip.PrefixFrom(a, bits).Masked()
 	}
+
 	shared := map[netip.Prefix]bool{}
 	nodeByBlock := map[netip.Prefix]string{}
 	for _, entry := range entries {
@@ -168,6 +177,7 @@ func blockFunc(entries []NodeAddrs) func(netip.Addr) netip.Prefix {
 			nodeByBlock[block] = entry.Node
 		}
 	}
+
 	return func(a netip.Addr) netip.Prefix {
 		if block := blockOf(a); !shared[block] {
 			return block
@@ -192,6 +202,7 @@ func newNodeIndex(declared map[string][]netip.Prefix) nodeIndex {
 			}
 		}
 	}
+
 	slices.SortFunc(o.prefixLengths, func(a, b int) int { return b - a })
 	return o
 }

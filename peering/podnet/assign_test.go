@@ -120,6 +120,7 @@ func TestAssignCIDRs_Random(t *testing.T) {
 				}
 			}
 		}
+
 		want := map[netip.Addr]string{}
 		for range random.IntN(40) {
 			a := netip.AddrFrom4([4]byte{10, 0, byte(random.IntN(2)), byte(random.IntN(256))})
@@ -128,6 +129,7 @@ func TestAssignCIDRs_Random(t *testing.T) {
 				in.Seats = append(in.Seats, NodeAddrs{want[a], []netip.Addr{a}})
 			}
 		}
+
 		got := AssignCIDRs(in)
 		for a, node := range want {
 			var have []string

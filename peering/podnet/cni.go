@@ -68,10 +68,12 @@ func ovnSubnets(text string) []string {
 	if json.Unmarshal([]byte(text), &networks) != nil {
 		return nil
 	}
+
 	var list []string
 	if json.Unmarshal(networks["default"], &list) == nil {
 		return list
 	}
+
 	var one string
 	if json.Unmarshal(networks["default"], &one) == nil {
 		return []string{one}

@@ -53,6 +53,7 @@ func (f *Finder) SetNode(name string, node *corev1.Node) {
 		}
 		maps.Copy(declared, declaredByNode(node))
 	}
+
 	f.mu.Lock()
 	_, known := f.nodes[name]
 	changed := known != (node != nil)
@@ -61,6 +62,7 @@ func (f *Finder) SetNode(name string, node *corev1.Node) {
 	} else {
 		f.nodes[name] = own
 	}
+
 	for source, cidrs := range declared {
 		changed = f.declare(source, name, name, cidrs) || changed
 	}
@@ -78,6 +80,7 @@ func (f *Finder) declare(source Source, object, node string, cidrs []netip.Prefi
 	if f.declared[source] == nil {
 		f.declared[source] = map[string]map[string][]netip.Prefix{}
 	}
+
 	before := f.declared[source][object]
 	objects := f.declared[source]
 	if node == "" || len(cidrs) == 0 {
@@ -87,6 +90,7 @@ func (f *Finder) declare(source Source, object, node string, cidrs []netip.Prefi
 	if slices.Equal(before[node], cidrs) {
 		return false
 	}
+
 	objects[object] = map[string][]netip.Prefix{node: cidrs}
 	return true
 }
@@ -100,12 +104,14 @@ func (f *Finder) SetPod(uid types.UID, pod *corev1.Pod) {
 		f.mu.Unlock()
 		return
 	}
+
 	entry := NodeAddrs{Node: pod.Spec.NodeName}
 	for _, ip := range pod.Status.PodIPs {
 		if a, err := netip.ParseAddr(ip.IP); err == nil {
 			entry.Addrs = append(entry.Addrs, a)
 		}
 	}
+
 	if len(entry.Addrs) == 0 {
 		f.mu.Unlock()
 		return
@@ -114,6 +120,7 @@ func (f *Finder) SetPod(uid types.UID, pod *corev1.Pod) {
 		f.mu.Unlock()
 		return
 	}
+
 	f.order++
 	f.pods[uid] = podEntry{entry, f.order}
 	_, isRealNode := f.nodes[entry.Node]
@@ -134,14 +141,17 @@ func (f *Finder) markAndUnlock(changed bool) {
 func (f *Finder) Network() Network {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if !f.stale {
 		return f.network
 	}
+
 	in := Input{Declared: map[Source]map[string][]netip.Prefix{}, Before: f.network.Source}
 	for source, objects := range f.declared {
 		if len(objects) == 0 {
 			continue
 		}
+
 		in.Declared[source] = map[string][]netip.Prefix{}
 		for _, object := range objects {
 			for node, cidrs := range object {
@@ -151,14 +161,17 @@ func (f *Finder) Network() Network {
 			}
 		}
 	}
+
 	for _, entry := range slices.SortedFunc(maps.Values(f.pods), func(a, b podEntry) int { return a.order - b.order }) {
 		if _, isRealNode := f.nodes[entry.addrs.Node]; isRealNode {
 			in.Seats = append(in.Seats, entry.addrs)
 		}
 	}
+
 	for node, own := range f.nodes {
 		in.Own = append(in.Own, NodeAddrs{node, own})
 	}
+
 	f.network = AssignCIDRs(in)
 	f.network.Plain = f.network.Source == PodCIDRs &&
 		maps.EqualFunc(f.network.Nodes, in.Declared[PodCIDRs], func(a, b []netip.Prefix) bool {

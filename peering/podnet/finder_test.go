@@ -26,6 +26,7 @@ func TestFinder(t *testing.T) {
 	f := NewFinder(func() { notified++ })
 	f.SetNode("a", realNode("a", "10.0.0.0/24"))
 	f.SetNode("b", realNode("b", "10.0.1.0/24"))
+
 	expect := func(what string, source Source, a, b string, times int) {
 		t.Helper()
 		n := f.Network()
@@ -34,6 +35,7 @@ func TestFinder(t *testing.T) {
 				n.EffectiveSource(), n.Nodes, notified, source, a, b, times)
 		}
 	}
+
 	expect("two nodes", PodCIDRs, "[10.0.0.0/24]", "[10.0.1.0/24]", 0)
 	f.SetPod("1", runningPod("a", "10.0.0.5"))
 	f.SetPod("2", runningPod("b", "10.0.1.5"))
@@ -47,11 +49,13 @@ func TestFinder(t *testing.T) {
 	f.SetPod("7", runningPod("a", "192.0.2.7"))
 	expect("another node has the address", Pods, "[10.0.0.0/24 192.0.2.7/32]", "[10.0.1.0/24 192.0.2.9/32]", 2)
 	f.SetPod("8", runningPod("b", "192.0.2.7"))
+
 	for range 20 { // the previous pod still exists
 		f.SetPod("7", runningPod("a", "192.0.2.7"))
 		f.SetPod("8", runningPod("b", "192.0.2.7"))
 		expect("two pods have an address", Pods, "[10.0.0.0/24]", "[10.0.1.0/24 192.0.2.7/32 192.0.2.9/32]", 3)
 	}
+
 	f.SetObject(Calico, "x", "a", []netip.Prefix{netip.MustParsePrefix("10.9.0.0/26")})
 	f.SetNode("b", nil)
 	if n := f.Network(); n.Nodes["b"] != nil {
@@ -88,6 +92,7 @@ func TestReadCNIObjects(t *testing.T) {
 			}
 		})
 	}
+
 	for text, want := range map[string]string{`{"default":["10.128.0.0/23","fd01::/64"]}`: "[10.128.0.0/23 fd01::/64]",
 		`{"default":"10.128.2.0/23"}`: "[10.128.2.0/23]", `x`: "[]"} {
 		t.Run(text, func(t *testing.T) {
@@ -107,9 +112,11 @@ func BenchmarkFinder(b *testing.B) {
 	for i := range 500 {
 		f.SetNode(fmt.Sprint("n", i), realNode(fmt.Sprint("n", i)))
 	}
+
 	for i := range 20_000 {
 		f.SetPod(types.UID(fmt.Sprint(i)), runningPod(fmt.Sprint("n", i*7%500), address(i)))
 	}
+
 	f.Network()
 	for i := 0; b.Loop(); i++ {
 		f.SetPod("new", runningPod("n1", address(20_000+i%40_000)))

@@ -17,6 +17,7 @@ func LoadCNIObjects(ctx context.Context, config *rest.Config, finder *Finder) er
 	if err != nil {
 		return fmt.Errorf("create dynamic client: %w", err)
 	}
+
 	for _, k := range cniKinds() {
 		list, err := client.Resource(k.resource).List(ctx, metav1.ListOptions{})
 		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
@@ -25,10 +26,12 @@ func LoadCNIObjects(ctx context.Context, config *rest.Config, finder *Finder) er
 		if err != nil {
 			return fmt.Errorf("list %s: %w", k.resource.Resource, err)
 		}
+
 		for i := range list.Items {
 			node, cidrs := k.read(list.Items[i].Object)
 			finder.SetObject(k.source, list.Items[i].GetName(), node, cidrs)
 		}
 	}
+
 	return nil
 }

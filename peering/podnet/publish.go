@@ -32,12 +32,14 @@ func (p *Publisher) Publish(ctx context.Context, n Network) error {
 	if p.published != nil && maps.Equal(p.published, data) {
 		return nil
 	}
+
 	name := v1alpha1.PodsConfigMap
 	if _, err := p.Client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace).Apply(ctx,
 		coreac.ConfigMap(name, v1alpha1.SystemNamespace).WithData(data),
 		metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
 		return fmt.Errorf("publish pod CIDRs in ConfigMap %s: %w", name, err)
 	}
+
 	p.published = data
 	return nil
 }

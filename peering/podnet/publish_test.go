@@ -25,6 +25,7 @@ func TestPublisher(t *testing.T) {
 		if err := p.Publish(t.Context(), c.network); err != nil {
 			t.Fatal(err)
 		}
+
 		configMap, err := client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace).Get(t.Context(), v1alpha1.PodsConfigMap, metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)

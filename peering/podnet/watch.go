@@ -48,6 +48,7 @@ func (o *Objects) Synced() <-chan struct{} { return o.ready }
 func (o *Objects) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	var syncs []<-chan struct{}
 	missing := cniKinds()
 	for discovered := false; ; {
@@ -64,6 +65,7 @@ func (o *Objects) Run(ctx context.Context) {
 			wg.Go(func() { c.Run(ctx) })
 			syncs = append(syncs, c.Synced())
 		}
+
 		missing = stillMissing
 		wait := discoveryInterval
 		if failed {
@@ -72,6 +74,7 @@ func (o *Objects) Run(ctx context.Context) {
 			discovered = true
 			wg.Go(func() { o.waitForSync(ctx, syncs) })
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -101,6 +104,7 @@ func (o *Objects) isServed(ctx context.Context, k cniKind) (bool, error) {
 		}
 		return false, err
 	}
+
 	for _, r := range list.APIResources {
 		if r.Name == k.resource.Resource {
 			return true, nil

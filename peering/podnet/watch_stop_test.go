@@ -22,15 +22,18 @@ func TestObjects_StopsDuringDiscovery(t *testing.T) {
 		}
 	}))
 	t.Cleanup(server.Close)
+
 	objects, err := NewObjects(&rest.Config{Host: server.URL, Timeout: time.Hour}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		objects.Run(ctx)
 	}()
+
 	select {
 	case <-stopped:
 	case <-time.After(30 * time.Second):

@@ -48,6 +48,7 @@ func (s Set) MatchingPeers(name string, places []VirtualNode) []PeerMatch {
 	if i < 0 {
 		return nil
 	}
+
 	r := &s.rules[i]
 	var out []PeerMatch
 	for _, node := range places {
@@ -55,6 +56,7 @@ func (s Set) MatchingPeers(name string, places []VirtualNode) []PeerMatch {
 			out = append(out, PeerMatch{Peer: node.Peer, Choice: c})
 		}
 	}
+
 	rank := func(c PeerMatch) int {
 		for i := range r.policy.Spec.Peers {
 			if &r.policy.Spec.Peers[i] == c.Choice {
@@ -63,6 +65,7 @@ func (s Set) MatchingPeers(name string, places []VirtualNode) []PeerMatch {
 		}
 		return -1
 	}
+
 	slices.SortFunc(out, func(a, b PeerMatch) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Peer, b.Peer)) })
 	seen := map[string]bool{}
 	return slices.DeleteFunc(out, func(m PeerMatch) bool {
@@ -111,5 +114,6 @@ func (s Set) StaysInPeer(pod *corev1.Pod) string {
 	case !overflowed || cmp.Or(pod.Spec.SchedulerName, corev1.DefaultSchedulerName) != corev1.DefaultSchedulerName:
 		return "they did not get there by overflowing"
 	}
+
 	return ""
 }

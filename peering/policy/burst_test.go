@@ -16,6 +16,7 @@ func TestMatchingPeers(t *testing.T) {
 		{Peer: "south", Labels: map[string]string{"region": "eu"}},
 		{Peer: "north", Labels: map[string]string{"region": "eu"}},
 	}
+
 	for name, row := range map[string]struct {
 		peers []v1alpha1.PeerChoice
 		want  []string
@@ -37,6 +38,7 @@ func TestMatchingPeers(t *testing.T) {
 			for _, c := range set.MatchingPeers("p", places) {
 				got = append(got, c.Peer)
 			}
+
 			if diff := cmp.Diff(row.want, got); diff != "" {
 				t.Errorf("peers (-want +got):\n%s", diff)
 			}

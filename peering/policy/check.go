@@ -43,10 +43,12 @@ func (s Set) Check(namespace *corev1.Namespace, pod *corev1.Pod, node *corev1.No
 	if node == nil {
 		return cmp.Or(s.checkHome(pod, v), s.checkKnown(pod, false))
 	}
+
 	place := VirtualNode{Peer: node.Labels[v1alpha1.LabelPeer], Labels: node.Labels}
 	if place.Peer == "" {
 		return cmp.Or(s.checkHome(pod, v), fit.CheckAvailable(node), fit.Check(pod, v, node), s.checkKnown(pod, false))
 	}
+
 	steered := s.ruleFor(pod.Labels) != nil || s.Migration(pod) != nil || v.Migrated
 	return cmp.Or(fit.CheckAvailable(node), s.checkPeer(namespace, pod, v, place), fit.Check(pod, v, node),
 		fit.CheckTaints(pod.Spec.Tolerations, node, func(t *corev1.Taint) bool { return t.Key == v1alpha1.TaintPool && !steered }),
@@ -64,6 +66,7 @@ func (s Set) checkHome(pod *corev1.Pod, v volumes.Verdict) fit.Obstacle {
 	case v.ExcludesPeers() || s.KeptAtHome(&pod.Spec) != "":
 		return fit.Obstacle{}
 	}
+
 	return s.checkMigration(pod, v, "")
 }
 
@@ -75,6 +78,7 @@ func (s Set) checkPeer(namespace *corev1.Namespace, pod *corev1.Pod, v volumes.V
 	if why := cmp.Or(s.Evaluate(namespace, pod, place).Refusal, s.KeptAtHome(&pod.Spec)); why != "" {
 		return fit.Obstacle{Cause: fit.Policy, Message: why}
 	}
+
 	undecided := v.Constraint == volumes.Unknown || v.Constraint == volumes.Held
 	if v.ExcludesPeers() || (v.HomeOnly() && !s.PeersOnly(pod)) || undecided {
 		return fit.Obstacle{Cause: fit.Volume, Message: v.Message}
@@ -115,6 +119,7 @@ func (s Set) checkKnown(pod *corev1.Pod, inPeer bool) fit.Obstacle {
 	default:
 		return fit.Obstacle{}
 	}
+
 	return fit.Obstacle{Cause: fit.Unknown, Message: "it is unknown where else it can run, because you may not read " + what}
 }
 
@@ -131,6 +136,7 @@ func Replacement(pod *corev1.Pod) *corev1.Pod {
 	if !placed && pod.Annotations[v1alpha1.AnnotationPolicy]+pod.Annotations[v1alpha1.AnnotationExcludedPeers] == "" {
 		return out
 	}
+
 	terms := requiredNodeTerms(out.Spec.Affinity)
 	for i := range terms {
 		// Spillway appends its requirements to a term, starting with one on the peer, so those before that one are the user's.
@@ -143,5 +149,6 @@ func Replacement(pod *corev1.Pod) *corev1.Pod {
 			}
 		}
 	}
+
 	return out
 }

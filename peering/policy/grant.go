@@ -20,6 +20,7 @@ func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node 
 		}
 		return g
 	}
+
 	g.ServicesIfActive = v1alpha1.OpenServicesOf(peering) == v1alpha1.OpenServicesAll
 	allowing, uncertain := s.rulesAllowing(node, labelsKnown)
 	migrates := s.migratesWith(node.Peer) || slices.Contains(s.volumePeers, node.Peer)
@@ -29,6 +30,7 @@ func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node 
 		g.Uncertain = true
 		allowing = uncertain
 	}
+
 	reflect := s.reflect
 	switch {
 	case len(allowing) > 0:
@@ -44,6 +46,7 @@ func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node 
 		reflect.Secrets = v1alpha1.ReflectUsed
 		reflect.ConfigMaps = v1alpha1.ReflectUsed
 	}
+
 	g.All, g.None = reflectedKinds(reflect)
 	return g
 }
@@ -63,6 +66,7 @@ func (s Set) rulesAllowing(node VirtualNode, labelsKnown bool) (certain, uncerta
 			uncertain = append(uncertain, r)
 		}
 	}
+
 	return certain, uncertain
 }
 
@@ -87,6 +91,7 @@ func reflectedKinds(r v1alpha1.Reflect) (all, none map[string]bool) {
 		}
 		return to
 	}
+
 	all = add(all, residency.ConfigMap, r.ConfigMaps == v1alpha1.ReflectAll)
 	all = add(all, residency.Secret, r.Secrets == v1alpha1.ReflectAll)
 	none = add(none, residency.Service, r.Services == v1alpha1.ReflectNone)

@@ -39,10 +39,12 @@ func WorkloadOf(pod metav1.Object) (v1alpha1.WorkloadName, bool) {
 	if pod.GetLabels()[v1alpha1.LabelMoving] != "" {
 		return releasedPodWorkload(pod)
 	}
+
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil {
 		return v1alpha1.WorkloadName{}, false
 	}
+
 	kind := schema.FromAPIVersionAndKind(owner.APIVersion, owner.Kind)
 	switch kind.GroupKind() {
 	case appsv1.SchemeGroupVersion.WithKind("ReplicaSet").GroupKind():
@@ -57,6 +59,7 @@ func WorkloadOf(pod metav1.Object) (v1alpha1.WorkloadName, bool) {
 		}
 		return v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: owner.Name[:dash]}, true
 	}
+
 	return v1alpha1.WorkloadName{}, false
 }
 
@@ -101,6 +104,7 @@ func (r restrictions) placementsOf(migrations []*v1alpha1.Migration) map[v1alpha
 			}
 		}
 	}
+
 	return out
 }
 
@@ -126,6 +130,7 @@ func (r restrictions) placement(m *v1alpha1.Migration, w v1alpha1.MigratedWorklo
 			c.Divided = true
 		}
 	}
+
 	other := w.From
 	if c.Place == w.From {
 		other = m.Spec.To.Peer
@@ -133,6 +138,7 @@ func (r restrictions) placement(m *v1alpha1.Migration, w v1alpha1.MigratedWorklo
 	if r.excludes(c.Place) && !isFinished(m) && !unavailable(other) {
 		c.Place = other
 	}
+
 	c.excluded = r.excludes(c.Place)
 	return c
 }
@@ -227,6 +233,7 @@ func (c MigrationPlacement) steer(pod *corev1.Pod) Steered {
 	default:
 		out.sendTo(pod, c.Place)
 	}
+
 	return out
 }
 
@@ -257,5 +264,6 @@ func (c MigrationPlacement) message() string {
 	case to == "":
 		return fmt.Sprintf("Migration %s sends it home", name)
 	}
+
 	return fmt.Sprintf("Migration %s sends it to %s", name, to)
 }

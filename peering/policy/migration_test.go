@@ -93,10 +93,12 @@ func TestMigration_NewestGoverns(t *testing.T) {
 	}
 	deleted := migration("deleted", "", "west", v1alpha1.MigrationMoving, 50)
 	deleted.DeletionTimestamp = &metav1.Time{Time: time.Unix(2000, 0)}
+
 	noWorkloads := migration("blind", "", "west", v1alpha1.MigrationPending, 0)
 	noWorkloads.Status.Workloads = nil
 	other := migration("other", "", "west", v1alpha1.MigrationMoving, 50)
 	other.Status.Workloads[0].Name = "shop"
+
 	for name, row := range map[string]struct {
 		all  []*v1alpha1.Migration
 		want string
@@ -195,14 +197,17 @@ func TestMigration_Steers(t *testing.T) {
 			if pod.Name == "" {
 				pod.ObjectMeta = webPod()
 			}
+
 			var policies []*v1alpha1.OffloadPolicy
 			if row.policy != nil {
 				policies = append(policies, policyOf("p", *row.policy))
 			}
+
 			s, ok := NewSet(policies, []*v1alpha1.Migration{row.migration}).Steer(pod)
 			if !ok || s.Annotations[v1alpha1.AnnotationPlacement] != row.message || (s.Policy == "") != (row.message != "") {
 				t.Errorf("steered: %v by %q, message %q, want %q", ok, s.Policy, s.Annotations[v1alpha1.AnnotationPlacement], row.message)
 			}
+
 			if row.want == nil {
 				want := []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
 				if diff := cmp.Diff(want, s.Gates); diff != "" || s.Affinity != nil || len(s.Tolerations) > 0 {
@@ -210,6 +215,7 @@ func TestMigration_Steers(t *testing.T) {
 				}
 				return
 			}
+
 			pod.Spec.Tolerations = s.Tolerations
 			pod.Spec.Affinity = s.Affinity
 			if diff := cmp.Diff(row.want, schedulable(pod), cmp.Transformer("sort", toSet)); diff != "" || s.Gates != nil {
@@ -258,6 +264,7 @@ func TestHomeAffinity(t *testing.T) {
 	if diff := cmp.Diff(pod.Spec.Affinity, HomeAffinity(pod)); diff != "" {
 		t.Errorf("the pod could not be offloaded later: %s", diff)
 	}
+
 	pod.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
 	terms := HomeAffinity(pod).NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms
 	home := corev1.NodeSelectorRequirement{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist}
@@ -295,6 +302,7 @@ func TestMigration_Verdicts(t *testing.T) {
 			v1alpha1.OffloadPolicySpec{When: when, Peers: []v1alpha1.PeerChoice{{Name: "east", Patch: patch}}})}
 	}
 	toWest := []*v1alpha1.Migration{migration("m", "", "west", v1alpha1.MigrationMoving, 50)}
+
 	westHome := []*v1alpha1.Migration{migration("m", "west", "", v1alpha1.MigrationCompleted, 100)}
 	closed := "namespace shop does not allow offloading: kubectl label namespace shop spillway.dev/offload=enabled, or create an OffloadPolicy in it"
 	db := ownedBy("apps/v1", "StatefulSet", "db", nil)
@@ -387,6 +395,7 @@ func TestSameMigrationPlacement_Unreconciled(t *testing.T) {
 			t.Errorf("phase %s does not count as a change", phase)
 		}
 	}
+
 	if s := withMigrations(fresh); s.Empty() || s.ClosedReason(namespace("")) == "" {
 		t.Error("an unreconciled Migration must be in the set without opening the namespace")
 	}

@@ -15,15 +15,18 @@ func (s Set) OpenPodRules(namespace *corev1.Namespace, peer string, nodes []Virt
 	if s.ClosedReason(namespace) != "" || s.excludes(peer) {
 		return nil, false
 	}
+
 	migrates := false
 	for _, c := range s.placements {
 		migrates = migrates || (c.allowsPeer(peer) && !c.YieldsToPolicy())
 	}
+
 	for i := range s.rules {
 		r := &s.rules[i]
 		if _, selectsAny := r.pods.Requirements(); !selectsAny {
 			continue
 		}
+
 		allows := !r.isNever() && !r.unreadable && slices.ContainsFunc(nodes, func(n VirtualNode) bool {
 			_, matches := r.matchPeer(n)
 			return matches
@@ -31,6 +34,7 @@ func (s Set) OpenPodRules(namespace *corev1.Namespace, peer string, nodes []Virt
 		open = open || allows
 		rules = append(rules, v1alpha1.OpenPodRule{Selector: r.pods.String(), Open: allows || (migrates && !r.isNever())})
 	}
+
 	for len(rules) > 0 && rules[len(rules)-1].Open {
 		rules = rules[:len(rules)-1]
 	}

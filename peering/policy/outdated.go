@@ -24,10 +24,12 @@ func (s Set) Outdated(pod *corev1.Pod) bool {
 	if !hasAssignedNode(pod) && s.forPod(pod).restrictionsChanged(pod) {
 		return true
 	}
+
 	steeredBy := pod.Annotations[v1alpha1.AnnotationPolicy]
 	if _, migrates := s.MigrationPlacement(pod); steeredBy == "" || migrates || hasAssignedNode(pod) || s.formerRuleFor(pod.Labels) != nil {
 		return false
 	}
+
 	r := s.ruleFor(pod.Labels)
 	if r == nil || r.policy.Name != steeredBy {
 		return true
@@ -52,18 +54,22 @@ func (r *rule) steersSame(pod *corev1.Pod) bool {
 	if r.isNever() && slices.ContainsFunc(pod.Spec.Tolerations, toleratesVirtualNodes) {
 		blank.Spec.Tolerations = pod.Spec.Tolerations
 	}
+
 	current, _ := r.steer(blank)
 	if slices.ContainsFunc(current.Tolerations, toleratesAllPeers) && !slices.ContainsFunc(pod.Spec.Tolerations, toleratesAllPeers) {
 		return false
 	}
+
 	wanted := requiredNodeTerms(current.Affinity)
 	terms := policyRequirements(pod)
 	if len(wanted) > 0 {
 		return len(terms) > 0 && allEndWith(terms, wanted...)
 	}
+
 	namesPeer := func(term []corev1.NodeSelectorRequirement) bool {
 		return slices.ContainsFunc(term, func(e corev1.NodeSelectorRequirement) bool { return e.Key == v1alpha1.LabelPeer })
 	}
+
 	// A pod that may run anywhere has terms for both sides only to carry its size requirements.
 	anywhere := allEndWith(terms, anyPeerTerm(), homeTerm()) && !allEndWith(terms, anyPeerTerm()) && !allEndWith(terms, homeTerm())
 	return anywhere || !slices.ContainsFunc(terms, namesPeer)

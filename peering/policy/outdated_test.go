@@ -20,11 +20,13 @@ func TestOutdated(t *testing.T) {
 		}
 		return spec
 	}
+
 	newSet := func(name string, spec v1alpha1.OffloadPolicySpec) Set {
 		return NewSet([]*v1alpha1.OffloadPolicy{{Spec: spec,
 			ObjectMeta: metav1.ObjectMeta{Name: name, ManagedFields: []metav1.ManagedFieldsEntry{
 				{Time: &changed}, {Time: &metav1.Time{Time: changed.Add(time.Hour)}, Subresource: "status"}}}}}, nil)
 	}
+
 	pinned := &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
 		NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk",
 			Operator: corev1.NodeSelectorOpExists}}}}}}}
@@ -59,6 +61,7 @@ func TestOutdated(t *testing.T) {
 			pod.Spec.Tolerations = steered.Tolerations
 			pod.Spec.Affinity = steered.Affinity
 			pod.Annotations = map[string]string{v1alpha1.AnnotationPolicy: "p"}
+
 			policyName := "p"
 			if row.policyName != "" {
 				policyName = row.policyName
@@ -69,6 +72,7 @@ func TestOutdated(t *testing.T) {
 			if (Set{}).Outdated(&corev1.Pod{}) || !(Set{}).Outdated(pod) {
 				t.Error("without a policy, only a steered pod should be outdated")
 			}
+
 			pod.Spec.NodeName = "n"
 			if newSet(policyName, row.now).Outdated(pod) {
 				t.Error("a pod that has a node is outdated")

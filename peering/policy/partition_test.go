@@ -24,6 +24,7 @@ func matchingPartitions(t *testing.T, partitions []Partition, pod labels.Set) (o
 			out = append(out, n)
 		}
 	}
+
 	return out
 }
 
@@ -37,6 +38,7 @@ func TestPartitions(t *testing.T) {
 		for range random.IntN(3) {
 			s.MatchLabels["k"+value()] = value()
 		}
+
 		if random.IntN(2) == 0 {
 			s.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: "k" + value(),
 				Operator: metav1.LabelSelectorOpNotIn, Values: []string{value(), value()}}}
@@ -47,6 +49,7 @@ func TestPartitions(t *testing.T) {
 		}
 		return s
 	}
+
 	partitioned := 0
 	for range 300 {
 		var policies []*v1alpha1.OffloadPolicy
@@ -57,18 +60,21 @@ func TestPartitions(t *testing.T) {
 			}
 			policies = append(policies, policyOf(fmt.Sprint("p", i), spec))
 		}
+
 		set := NewSet(policies, nil)
 		partitions := set.Partitions(false)
 		all := set.Partitions(true)
 		if len(partitions) == 1 && len(partitions[0].Pods) == 0 {
 			continue // a single partition of all pods
 		}
+
 		partitioned++
 		for range 30 {
 			pod := labels.Set{}
 			for range random.IntN(4) {
 				pod["k"+value()] = value()
 			}
+
 			policy := set.For(pod)
 			got := matchingPartitions(t, partitions, pod)
 			gotAll := matchingPartitions(t, all, pod)
@@ -81,6 +87,7 @@ func TestPartitions(t *testing.T) {
 			}
 		}
 	}
+
 	if partitioned < 100 {
 		t.Errorf("only %d of 300 sets were partitioned", partitioned)
 	}
@@ -94,10 +101,12 @@ func TestPartitions_Examples(t *testing.T) {
 		v1alpha1.OffloadPolicySpec{PodSelector: selector("app", "encoder"), FailurePolicy: v1alpha1.FailurePolicyFail})
 	everything := policyOf("rest", v1alpha1.OffloadPolicySpec{})
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "m"}}
+
 	var many []*v1alpha1.OffloadPolicy
 	for i := range maxPartitions + 1 {
 		many = append(many, policyOf(fmt.Sprint("p", i), v1alpha1.OffloadPolicySpec{PodSelector: selector("app", fmt.Sprint(i))}))
 	}
+
 	encoders := Partition{Pods: []metav1.LabelSelectorRequirement{in(metav1.LabelSelectorOpIn, "encoder")}, Strict: true}
 	others := Partition{Pods: []metav1.LabelSelectorRequirement{in(metav1.LabelSelectorOpNotIn, "encoder")}}
 	for name, row := range map[string]struct {
@@ -137,6 +146,7 @@ func TestPartitions_LargeSelectors(t *testing.T) {
 		return []*v1alpha1.OffloadPolicy{policyOf("p",
 			v1alpha1.OffloadPolicySpec{PodSelector: s, FailurePolicy: v1alpha1.FailurePolicyFail})}
 	}
+
 	withValues := func(policies, values int) (out []*v1alpha1.OffloadPolicy) {
 		for p := range policies {
 			r := metav1.LabelSelectorRequirement{Key: "app", Operator: metav1.LabelSelectorOpIn}
@@ -148,6 +158,7 @@ func TestPartitions_LargeSelectors(t *testing.T) {
 		}
 		return out
 	}
+
 	for name, row := range map[string]struct {
 		policies []*v1alpha1.OffloadPolicy
 		want     Partition
@@ -163,6 +174,7 @@ func TestPartitions_LargeSelectors(t *testing.T) {
 			}
 		})
 	}
+
 	if got := NewSet(withValues(1, 30), nil).Partitions(false); len(got) != 1 || len(got[0].Pods) != 1 {
 		t.Errorf("a selector within the limits gives %+v", got)
 	}

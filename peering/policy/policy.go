@@ -52,6 +52,7 @@ func NewSet(policies []*v1alpha1.OffloadPolicy, migrations []*v1alpha1.Migration
 		if p.DeletionTimestamp != nil {
 			continue
 		}
+
 		s.policyCount++
 		r := newRule(p)
 		if r.isUsable() || r.wasReadable() {
@@ -61,9 +62,11 @@ func NewSet(policies []*v1alpha1.OffloadPolicy, migrations []*v1alpha1.Migration
 			s.unreadable = append(s.unreadable, r)
 		}
 	}
+
 	for _, rules := range [][]rule{s.rules, s.unreadable} {
 		slices.SortFunc(rules, func(a, b rule) int { return cmp.Compare(a.policy.Name, b.policy.Name) })
 	}
+
 	s.reflect = mergeReflect(s.rules)
 	for _, r := range s.rules {
 		if s.remote == nil {
@@ -83,10 +86,12 @@ func newRule(p *v1alpha1.OffloadPolicy) rule {
 		}
 		return selector
 	}
+
 	r.pods = parse(&p.Spec.PodSelector, "spec.podSelector")
 	if v1alpha1.Unreadable(p, "spec.podSelector") != "" {
 		r.pods = labels.Nothing() // a partially decoded selector would match too many pods
 	}
+
 	for i, c := range p.Spec.Peers {
 		selector := labels.Everything()
 		if c.Selector != nil {
@@ -110,6 +115,7 @@ func mergeReflect(rules []rule) v1alpha1.Reflect {
 		}
 		return order[best]
 	}
+
 	return v1alpha1.Reflect{
 		ConfigMaps:      widest(v1alpha1.ReflectUsed, func(r v1alpha1.Reflect) v1alpha1.ReflectWhat { return r.ConfigMaps }),
 		Secrets:         widest(v1alpha1.ReflectUsed, func(r v1alpha1.Reflect) v1alpha1.ReflectWhat { return r.Secrets }),
@@ -154,6 +160,7 @@ func (s Set) ClosedReason(namespace *corev1.Namespace) string {
 			}
 		}
 	}
+
 	return s.closedReasonIgnoringMigrations(namespace)
 }
 
@@ -183,6 +190,7 @@ func (s Set) closedReasonIgnoringMigrations(namespace *corev1.Namespace) string 
 	if isOpenByLabel(namespace) {
 		return ""
 	}
+
 	switch namespace.Labels[v1alpha1.LabelOffload] {
 	case v1alpha1.OffloadDisabled:
 		return fmt.Sprintf("namespace %s is closed for offloading by its label %s=%s", namespace.Name,
@@ -191,14 +199,17 @@ func (s Set) closedReasonIgnoringMigrations(namespace *corev1.Namespace) string 
 		return fmt.Sprintf("namespace %s shares only its Services with peers, by its label %s=%s", namespace.Name,
 			v1alpha1.LabelOffload, v1alpha1.OffloadServices)
 	}
+
 	for _, r := range s.rules {
 		if r.policy.Spec.When != v1alpha1.OffloadNever {
 			return ""
 		}
 	}
+
 	if len(s.rules) > 0 {
 		return fmt.Sprintf("the OffloadPolicies of namespace %s keep its pods at home", namespace.Name)
 	}
+
 	return fmt.Sprintf("namespace %s does not allow offloading: kubectl label namespace %s %s=%s, or create an OffloadPolicy in it",
 		namespace.Name, namespace.Name, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
 }
@@ -308,10 +319,12 @@ func (v Verdict) withDecisionOf(r *rule, namespace *corev1.Namespace, node Virtu
 		}
 		return v
 	}
+
 	if r.isNever() {
 		v.Refusal = fmt.Sprintf("OffloadPolicy %s keeps this pod at home", r.policy.Name)
 		return v
 	}
+
 	choice, ok := r.matchPeer(node)
 	if !ok {
 		v.Refusal = fmt.Sprintf("OffloadPolicy %s does not let this pod run in peer %s", r.policy.Name, node.Peer)

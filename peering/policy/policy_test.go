@@ -99,12 +99,14 @@ func TestSteerAndEvaluateAgree(t *testing.T) {
 				pod.Spec.Tolerations = s.Tolerations
 				pod.Spec.Affinity = s.Affinity
 			}
+
 			if diff := cmp.Diff(row.want, schedulable(pod), cmp.Transformer("sort", toSet)); diff != "" {
 				t.Errorf("schedulable nodes: %s", diff)
 			}
 			if row.pod.Affinity != nil {
 				return // the verdict is about policies only
 			}
+
 			var fit []string
 			for peer, labels := range nodes() {
 				if labels[v1alpha1.LabelPeer] == "" {
@@ -114,6 +116,7 @@ func TestSteerAndEvaluateAgree(t *testing.T) {
 					fit = append(fit, peer)
 				}
 			}
+
 			if diff := cmp.Diff(peersOnly(row.want), fit, cmp.Transformer("sort", toSet)); diff != "" {
 				t.Errorf("by verdict: %s", diff)
 			}
@@ -160,6 +163,7 @@ func schedulable(pod *corev1.Pod) []string {
 		}
 		out = append(out, name)
 	}
+
 	return out
 }
 
@@ -207,6 +211,7 @@ func TestSteer_PeerOrderIsAPreference(t *testing.T) {
 		}
 		last = p.Weight
 	}
+
 	if last == 101 {
 		t.Error("no preference")
 	}
@@ -221,6 +226,7 @@ func TestVerdicts(t *testing.T) {
 			Peers:      []v1alpha1.PeerChoice{{Name: "west"}, {Name: "east", Patch: patch}, {Selector: &metav1.LabelSelector{}}}}),
 		policyOf("a-db", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever, PodSelector: selector("app", "db")}),
 	}, nil)
+
 	web := map[string]string{"app": "web"}
 	db := map[string]string{"app": "db"}
 	east := VirtualNode{"east", nodes()["east"]}
@@ -262,10 +268,12 @@ func TestReflect_WidestWins(t *testing.T) {
 		policyOf("b", v1alpha1.OffloadPolicySpec{Reflect: v1alpha1.Reflect{Services: v1alpha1.ReflectNone,
 			Ingresses: v1alpha1.ReflectNone, Tokens: v1alpha1.ReflectNone}}),
 	}, nil)
+
 	want := v1alpha1.Reflect{ConfigMaps: "Used", Secrets: "All", Services: "None", Ingresses: "All", NetworkPolicies: "All", Tokens: "None"}
 	if diff := cmp.Diff(want, set.Reflect()); diff != "" {
 		t.Error(diff)
 	}
+
 	want = v1alpha1.Reflect{ConfigMaps: "Used", Secrets: "Used", Services: "All", Ingresses: "All", NetworkPolicies: "All", Tokens: "Used"}
 	if diff := cmp.Diff(want, NewSet(nil, nil).Reflect()); diff != "" {
 		t.Error(diff)

@@ -36,6 +36,7 @@ func (s Set) Restrict(namespace *corev1.Namespace, peerings []*v1alpha1.Peering,
 			}
 			s.refusing[p.Name] = *r
 		}
+
 		if rule := residency.Check(namespace, p); rule.Verdict != residency.Allowed && p.Spec.Borrow != nil {
 			if s.excluded == nil {
 				s.excluded = map[string]residency.Rule{}
@@ -43,6 +44,7 @@ func (s Set) Restrict(namespace *corev1.Namespace, peerings []*v1alpha1.Peering,
 			s.excluded[p.Name] = rule
 		}
 	}
+
 	s.steerAllPods = isOpenByLabel(namespace) && (disabled != nil || len(s.excluded) > 0)
 	s.placements = s.placementsOf(s.migrations)
 	return s
@@ -80,6 +82,7 @@ func (s Set) forNewPod(pod *corev1.Pod) Set {
 	if migrates || hasNoChoice || s.Volumes(pod).Peer != "" {
 		return s
 	}
+
 	excluded := map[string]residency.Rule{}
 	refuses := map[v1alpha1.PodRestrictions]bool{}
 	for peer, terms := range s.refusing {
@@ -90,6 +93,7 @@ func (s Set) forNewPod(pod *corev1.Pod) Set {
 			excluded[peer] = residency.Rule{Verdict: residency.Excluded}
 		}
 	}
+
 	maps.Copy(excluded, s.excluded)
 	s.excluded = excluded
 	return s
@@ -117,6 +121,7 @@ func (s Set) KeptAtHome(spec *corev1.PodSpec) string {
 	if s.disabled == nil {
 		return ""
 	}
+
 	for _, r := range translate.ListReferences(spec) {
 		kind := residency.ConfigMap
 		if r.Secret {
@@ -126,6 +131,7 @@ func (s Set) KeptAtHome(spec *corev1.PodSpec) string {
 			return residency.DisabledMessage(kind, r.Name)
 		}
 	}
+
 	return ""
 }
 
@@ -139,11 +145,13 @@ func (s Set) Steer(pod *corev1.Pod) (Steered, bool) {
 	if hasAssignedNode(pod) || IsMover(pod) {
 		return Steered{}, false
 	}
+
 	s = s.forPod(pod)
 	if out, follows := s.steerByVolumes(pod); follows {
 		s.avoidExcludedPeers(&out)
 		return out, true
 	}
+
 	out, steered := s.steer(pod)
 	if !steered && !s.steerAllPods {
 		return Steered{}, false
@@ -151,6 +159,7 @@ func (s Set) Steer(pod *corev1.Pod) (Steered, bool) {
 	if !steered {
 		out = unsteered(pod)
 	}
+
 	if reason := cmp.Or(s.KeptAtHome(&pod.Spec), s.keptByVolume(pod, out)); reason != "" && s.mayOffload(pod, out) {
 		home := unsteered(pod)
 		home.Affinity = HomeAffinity(pod)
@@ -158,6 +167,7 @@ func (s Set) Steer(pod *corev1.Pod) (Steered, bool) {
 		home.Annotations = map[string]string{v1alpha1.AnnotationPlacement: reason}
 		return home, true
 	}
+
 	if out.Policy != "" && s.needsGate(pod) {
 		out.Gates = withPlacementGate(pod)
 	}
@@ -234,5 +244,6 @@ func (s Set) restrictionsChanged(pod *corev1.Pod) bool {
 	if kept && s.mayOffload(pod, Steered{Policy: pod.Annotations[v1alpha1.AnnotationPolicy], Tolerations: pod.Spec.Tolerations}) {
 		return true
 	}
+
 	return !slices.Equal(avoidedPeers(pod), s.forNewPod(pod).toleratedExcludedPeers(pod.Spec.Tolerations))
 }

@@ -29,6 +29,7 @@ func TestMigrationPlacement_ExcludedPeers(t *testing.T) {
 			m.Status = v1alpha1.MigrationStatus{Phase: row.phase, Share: row.share, Workloads: []v1alpha1.MigratedWorkload{
 				{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, From: row.from}}}
 			pod := webPod()
+
 			c, _ := NewSet(nil, []*v1alpha1.Migration{m}).Restrict(shopNamespace("", row.selector), peerings, nil).MigrationPlacement(&pod)
 			got := "to " + c.Place
 			switch {
@@ -37,6 +38,7 @@ func TestMigrationPlacement_ExcludedPeers(t *testing.T) {
 			case c.Divided:
 				got = "divided"
 			}
+
 			if got != row.want {
 				t.Errorf("%s: %q, want %q", name, got, row.want)
 			}

@@ -43,6 +43,7 @@ func TestGrant(t *testing.T) {
 	noIngressesToEdge := spec{Peers: []v1alpha1.PeerChoice{{Name: "edge"}}, Reflect: v1alpha1.Reflect{Ingresses: v1alpha1.ReflectNone}}
 	byArch := spec{Peers: []v1alpha1.PeerChoice{{Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"arch": "arm64"}}}}}
 	type result struct{ pods, services, ifActive, uncertain, allSecrets, noIngresses bool }
+
 	for name, row := range map[string]struct {
 		set           Set
 		label         string
@@ -89,6 +90,7 @@ func admitted(set Set, pod *corev1.Pod) *corev1.Pod {
 			pod.Annotations[key] = value
 		}
 	}
+
 	return pod
 }
 
@@ -100,13 +102,16 @@ func allowedClusters(pod *corev1.Pod) (out string) {
 		if peer != "home" {
 			node.Labels = map[string]string{v1alpha1.LabelPeer: peer, v1alpha1.LabelPeerPrefix + peer: ""}
 		}
+
 		for _, t := range pod.Spec.Tolerations {
 			tolerated = tolerated || toleratesAllPeers(t)
 		}
+
 		if fits, _ := nodeaffinity.GetRequiredNodeAffinity(pod).Match(node); fits && tolerated {
 			out += peer[:1]
 		}
 	}
+
 	return out
 }
 
@@ -116,6 +121,7 @@ func TestSteer_Residency(t *testing.T) {
 	plain := &corev1.Pod{Spec: corev1.PodSpec{ImagePullSecrets: []corev1.LocalObjectReference{{Name: "key"}}}}
 	tolerant := plain.DeepCopy()
 	tolerant.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
+
 	for name, row := range map[string]struct {
 		set             Set
 		label, selector string
@@ -135,6 +141,7 @@ func TestSteer_Residency(t *testing.T) {
 			if row.keyDisabled {
 				disabled = func(kind residency.Kind, name string) bool { return kind == residency.Secret && name == "key" }
 			}
+
 			open := row.set.Restrict(shopNamespace(row.label, ""), peerings, nil)
 			restricted := row.set.Restrict(shopNamespace(row.label, row.selector), peerings, disabled)
 			pod := admitted(restricted, row.pod)
@@ -158,6 +165,7 @@ func TestResidency_OverridesPoliciesAndBursts(t *testing.T) {
 	if chosen := set.MatchingPeers("a", []VirtualNode{{Peer: "eu"}, {Peer: "us"}}); len(chosen) != 1 || chosen[0].Peer != "eu" {
 		t.Errorf("bursts go to %v", chosen)
 	}
+
 	eu := set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "eu"})
 	us := set.Evaluate(ns, &corev1.Pod{},
 		VirtualNode{Peer: "us"})

@@ -48,6 +48,7 @@ func (s Set) steer(pod *corev1.Pod) (Steered, bool) {
 		}
 		return out, true
 	}
+
 	if r == nil {
 		return Steered{}, false
 	}
@@ -80,12 +81,14 @@ func (r *rule) steer(pod *corev1.Pod) (Steered, bool) {
 	toleration := corev1.Toleration{
 		Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule,
 	}
+
 	tolerated := slices.ContainsFunc(pod.Spec.Tolerations, toleratesVirtualNodes)
 	if r.policy.Spec.When == v1alpha1.OffloadBurst && !tolerated {
 		r.prepareBurst(pod, &out)
 		out.relaxSpread(pod, r.relaxedKeys()...)
 		return out, true
 	}
+
 	if r.isNever() {
 		if !tolerated {
 			return Steered{}, false
@@ -93,9 +96,11 @@ func (r *rule) steer(pod *corev1.Pod) (Steered, bool) {
 		out.Affinity = HomeAffinity(pod)
 		return out, true
 	}
+
 	if !slices.ContainsFunc(pod.Spec.Tolerations, toleratesAllPeers) {
 		out.Tolerations = append(out.Tolerations, toleration)
 	}
+
 	out.Tolerations = TolerateAllPools(tolerateNetworkUnavailable(out.Tolerations))
 	terms := r.nodeTerms()
 	size := sizeRequirements(pod)
@@ -106,6 +111,7 @@ func (r *rule) steer(pod *corev1.Pod) (Steered, bool) {
 	} else if len(r.policy.Spec.Peers) > 0 || len(size) > 0 {
 		out.Affinity = requireAnyOf(out.Affinity, append(slices.Clone(terms), homeTerm()))
 	}
+
 	requireSize(out.Affinity, size)
 	out.relaxSpread(pod, r.relaxedKeys()...)
 	if len(r.policy.Spec.Peers) > 1 {
@@ -125,6 +131,7 @@ func (r *rule) prepareBurst(pod *corev1.Pod, out *Steered) {
 	if grouped || burst.Threshold != nil || burst.ClusterAutoscaler == v1alpha1.AutoscalerLast {
 		out.Gates = withPlacementGate(pod)
 	}
+
 	if _, hasDelay := pod.Annotations[annotationScaleUpDelay]; burst.ClusterAutoscaler == v1alpha1.AutoscalerLast && !hasDelay {
 		wait := defaultAutoscalerWait
 		if burst.AutoscalerWait != nil {
@@ -249,6 +256,7 @@ func (r *rule) nodeTerms() []corev1.NodeSelectorTerm {
 	if len(r.policy.Spec.Peers) == 0 {
 		return []corev1.NodeSelectorTerm{anyPeerTerm()}
 	}
+
 	var terms []corev1.NodeSelectorTerm
 	for i := range r.policy.Spec.Peers {
 		c := &r.policy.Spec.Peers[i]
@@ -259,6 +267,7 @@ func (r *rule) nodeTerms() []corev1.NodeSelectorTerm {
 		}
 		terms = append(terms, corev1.NodeSelectorTerm{MatchExpressions: append(requirements, r.nodeRequirements(i)...)})
 	}
+
 	return terms
 }
 
@@ -273,10 +282,12 @@ func (r *rule) nodeRequirements(i int) []corev1.NodeSelectorRequirement {
 		// provision a node.
 		return []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelNoNode, Operator: corev1.NodeSelectorOpExists}}
 	}
+
 	var out []corev1.NodeSelectorRequirement
 	for _, key := range slices.Sorted(maps.Keys(c.MatchLabels)) {
 		out = append(out, corev1.NodeSelectorRequirement{Key: key, Operator: corev1.NodeSelectorOpIn, Values: []string{c.MatchLabels[key]}})
 	}
+
 	for _, e := range c.MatchExpressions {
 		out = append(out, corev1.NodeSelectorRequirement{
 			// the operators have the same names
@@ -295,6 +306,7 @@ func requireAnyOf(affinity *corev1.Affinity, terms []corev1.NodeSelectorTerm) *c
 		node.RequiredDuringSchedulingIgnoredDuringExecution = &corev1.NodeSelector{NodeSelectorTerms: terms}
 		return affinity
 	}
+
 	required := node.RequiredDuringSchedulingIgnoredDuringExecution
 	var product []corev1.NodeSelectorTerm
 	for _, existing := range required.NodeSelectorTerms {
@@ -302,6 +314,7 @@ func requireAnyOf(affinity *corev1.Affinity, terms []corev1.NodeSelectorTerm) *c
 			product = append(product, existing) // an empty term matches no node, and cannot be removed from a gated pod
 			continue
 		}
+
 		withoutSize := without(existing.MatchExpressions, isSizeRequirement)
 		if slices.ContainsFunc(terms, func(t corev1.NodeSelectorTerm) bool {
 			return hasSuffix(withoutSize, t) || hasSuffix(without(withoutSize, avoidsPeer), t)
@@ -309,6 +322,7 @@ func requireAnyOf(affinity *corev1.Affinity, terms []corev1.NodeSelectorTerm) *c
 			product = append(product, existing)
 			continue
 		}
+
 		for _, term := range terms {
 			product = append(product, corev1.NodeSelectorTerm{
 				MatchExpressions: slices.Concat(existing.MatchExpressions, term.MatchExpressions),
@@ -316,6 +330,7 @@ func requireAnyOf(affinity *corev1.Affinity, terms []corev1.NodeSelectorTerm) *c
 			})
 		}
 	}
+
 	required.NodeSelectorTerms = product
 	return affinity
 }

@@ -65,11 +65,13 @@ func TestSteer_Burst(t *testing.T) {
 			if diff := cmp.Diff(row.added, s.Annotations); diff != "" {
 				t.Errorf("annotations: %s", diff)
 			}
+
 			if narrowed := len(row.places) > 1; !narrowed {
 				if diff := cmp.Diff(pod.Spec.Tolerations, s.Tolerations, cmpopts.EquateEmpty()); diff != "" || s.Affinity != nil {
 					t.Errorf("the pod was modified: %s %v", diff, s.Affinity)
 				}
 			}
+
 			pod.Spec.Tolerations = s.Tolerations
 			pod.Spec.Affinity = s.Affinity
 			if diff := cmp.Diff(row.places, schedulable(pod), cmp.Transformer("sort", toSet)); diff != "" {

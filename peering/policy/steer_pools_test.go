@@ -50,6 +50,7 @@ func schedulablePools(pod *corev1.Pod) (names []string) {
 		}
 		all = append(all, n)
 	}
+
 	for _, n := range all {
 		matches, _ := nodeaffinity.GetRequiredNodeAffinity(pod).Match(n)
 		_, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, pod.Spec.Tolerations, nil, false)
@@ -57,6 +58,7 @@ func schedulablePools(pod *corev1.Pod) (names []string) {
 			names = append(names, n.Name)
 		}
 	}
+
 	slices.Sort(names)
 	return names
 }
@@ -74,6 +76,7 @@ func TestSteer_AllowsThePoolsThatFit(t *testing.T) {
 	allowed := setWithPeers(v1alpha1.OffloadAllowed)
 	restricted := setWithPeers(v1alpha1.OffloadAllowed, "west", "east")
 	restricted.excluded = map[string]residency.Rule{"east": {}}
+
 	migrating := Set{placements: map[v1alpha1.WorkloadName]MigrationPlacement{
 		{Kind: v1alpha1.WorkloadStatefulSet, Name: "db"}: {Migration: &v1alpha1.Migration{}, Place: "west"},
 	}}
@@ -111,6 +114,7 @@ func TestSteer_AllowsThePoolsThatFit(t *testing.T) {
 			if row.change != nil {
 				row.change(pod)
 			}
+
 			pod = afterWebhook(row.set, pod)
 			if diff := cmp.Diff(row.want, schedulablePools(pod)); diff != "" {
 				t.Errorf("schedulable nodes (-want +got):\n%s", diff)
@@ -148,6 +152,7 @@ func TestOutdated_IgnoresSizeRequirements(t *testing.T) {
 		"allowed": setWithPeers(v1alpha1.OffloadAllowed), "allowed west": setWithPeers(v1alpha1.OffloadAllowed, "west"),
 		"burst": setWithPeers(v1alpha1.OffloadBurst), "never": setWithPeers(v1alpha1.OffloadNever),
 	}
+
 	for before, old := range sets {
 		for now, current := range sets {
 			want := current.Outdated(afterWebhook(old, &corev1.Pod{}))
@@ -188,6 +193,7 @@ func TestSteer_ZoneSpread(t *testing.T) {
 		pod.Spec.TopologySpreadConstraints = append(pod.Spec.TopologySpreadConstraints,
 			corev1.TopologySpreadConstraint{TopologyKey: key, WhenUnsatisfiable: corev1.DoNotSchedule})
 	}
+
 	kept := []string{corev1.LabelTopologyZone, corev1.LabelTopologyRegion, "rack"}
 	for value, want := range map[v1alpha1.ZoneSpread][]string{"": kept, v1alpha1.ZoneSpreadKeep: kept, v1alpha1.ZoneSpreadPrefer: {"rack"}} {
 		t.Run(string(value), func(t *testing.T) {
@@ -199,6 +205,7 @@ func TestSteer_ZoneSpread(t *testing.T) {
 					hard = append(hard, c.TopologyKey)
 				}
 			}
+
 			if diff := cmp.Diff(want, hard); diff != "" {
 				t.Errorf("zoneSpread %q: hard constraints (-want +got):\n%s", value, diff)
 			}

@@ -36,6 +36,7 @@ func (s *Steered) relaxSpread(pod *corev1.Pod, keys ...string) {
 	if !slices.ContainsFunc(pod.Spec.TopologySpreadConstraints, hard) {
 		return
 	}
+
 	for _, c := range pod.Spec.TopologySpreadConstraints {
 		c = *c.DeepCopy()
 		if hard(c) {
@@ -43,6 +44,7 @@ func (s *Steered) relaxSpread(pod *corev1.Pod, keys ...string) {
 			c.WhenUnsatisfiable = corev1.ScheduleAnyway
 			c.MinDomains = nil
 		}
+
 		same := func(o corev1.TopologySpreadConstraint) bool {
 			return o.TopologyKey == c.TopologyKey && o.WhenUnsatisfiable == c.WhenUnsatisfiable
 		}
@@ -58,6 +60,7 @@ func (s *Steered) relaxPodAffinity() {
 	if s.Affinity == nil || s.Affinity.PodAffinity == nil {
 		return
 	}
+
 	affinity := s.Affinity.PodAffinity
 	for i := range affinity.RequiredDuringSchedulingIgnoredDuringExecution {
 		term := &affinity.RequiredDuringSchedulingIgnoredDuringExecution[i]

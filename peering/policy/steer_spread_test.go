@@ -24,6 +24,7 @@ func TestRelaxSpread(t *testing.T) {
 	zone := corev1.LabelTopologyZone
 	domains := spreadOver(host, hard)
 	domains.MinDomains = new(int32(2))
+
 	type constraints = []corev1.TopologySpreadConstraint
 	for name, row := range map[string]struct {
 		when v1alpha1.OffloadWhen
@@ -73,6 +74,7 @@ func TestRelaxPodAffinity(t *testing.T) {
 			if got := affinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey; got != want {
 				t.Errorf("%s: topology key %s, want %s", when, got, want)
 			}
+
 			preferred := affinity.PreferredDuringSchedulingIgnoredDuringExecution
 			if when == v1alpha1.OffloadAlways && (len(preferred) != 1 || preferred[0].PodAffinityTerm.TopologyKey != corev1.LabelHostname) {
 				t.Errorf("preferred terms %v, want the hostname key", preferred)

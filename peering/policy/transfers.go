@@ -27,6 +27,7 @@ func (s Set) WithTransfers(transfers []*v1alpha1.VolumeTransfer, peers []string)
 			s.volumePeers = append(s.volumePeers, t.Spec.From, t.Spec.To)
 		}
 	}
+
 	s.volumePeers = slices.DeleteFunc(s.volumePeers, func(peer string) bool { return peer == "" })
 	slices.Sort(s.volumePeers)
 	s.volumePeers = slices.Compact(s.volumePeers)
@@ -46,6 +47,7 @@ func (s Set) steerByVolumes(pod *corev1.Pod) (Steered, bool) {
 	if len(translate.Claims(&pod.Spec)) == 0 {
 		return Steered{}, false
 	}
+
 	v := s.Volumes(pod)
 	out := unsteered(pod)
 	message := s.gateMessage(pod, v)
@@ -68,6 +70,7 @@ func (s Set) steerByVolumes(pod *corev1.Pod) (Steered, bool) {
 		out.relaxSpread(pod, topologyKeys()...)
 		out.relaxPodAffinity()
 	}
+
 	out.Annotations = map[string]string{v1alpha1.AnnotationPlacement: message}
 	return out, true
 }
@@ -142,18 +145,22 @@ func (s Set) isAllowedByVolume(object metav1.Object, peer string) bool {
 	if !ok || s.volumes == nil || !slices.Contains(s.volumePeers, peer) {
 		return false
 	}
+
 	return slices.ContainsFunc(translate.Claims(&pod.Spec), func(name string) bool {
 		if s.isMoverIn(pod, name, peer) {
 			return true
 		}
+
 		pvc, found := s.volumes.PVC(pod.Namespace, name)
 		if !found || pvc.Status.Phase != corev1.ClaimBound {
 			return false
 		}
+
 		pv, found := s.volumes.PV(pvc.Spec.VolumeName)
 		if !found || pv.GetLabels()[v1alpha1.LabelPeer] != peer {
 			return false
 		}
+
 		// A user can set this annotation too, but could as well mount the transferred volume that opens the peer.
 		_, redirected := pvc.Annotations[v1alpha1.AnnotationOriginalClass]
 		return redirected || pv.GetAnnotations()[v1alpha1.AnnotationTransferredBy] != ""

@@ -21,6 +21,7 @@ func transferVolumes() *volumes.Snapshot {
 		if peer != "" {
 			pv.Labels = map[string]string{v1alpha1.LabelPeer: peer}
 		}
+
 		pvc := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name},
 			Spec:   corev1.PersistentVolumeClaimSpec{StorageClassName: new("shared"), VolumeName: name},
 			Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound}}
@@ -28,6 +29,7 @@ func transferVolumes() *volumes.Snapshot {
 		s.PVCs = append(s.PVCs, pvc)
 		return pvc
 	}
+
 	add("copying", "", "")
 	add("moved", "west", "earlier")
 	add("returned", "", "earlier")
@@ -67,6 +69,7 @@ func outcomeOf(s Steered, steered bool) string {
 	case slices.ContainsFunc(s.Tolerations, toleratesVirtualNodes):
 		return "peer " + s.Tolerations[0].Value
 	}
+
 	return "home"
 }
 
@@ -179,9 +182,11 @@ func TestTransfers_OpenOnlyTheirPeer(t *testing.T) {
 			}
 		})
 	}
+
 	if len(set.Partitions(false)) != 1 {
 		t.Error("the webhook is not registered")
 	}
+
 	ns.Annotations = map[string]string{residency.Annotation: "region=eu"}
 	set = set.Restrict(ns, []*v1alpha1.Peering{peering("west")}, nil)
 	pod := podMounting("moved")

@@ -63,6 +63,7 @@ func TestUnreadable(t *testing.T) {
 					Peers: []v1alpha1.PeerChoice{{Name: "west"}}})}, nil)
 			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": row.pod}}}
 			pod.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}} // so that Never has an effect
+
 			steered, _ := set.Steer(pod)
 			if steered.Policy != row.steeredBy {
 				t.Errorf("steered by %q, want %q", steered.Policy, row.steeredBy)
@@ -76,6 +77,7 @@ func TestUnreadable(t *testing.T) {
 			if diff := cmp.Diff([]string{"p"}, set.UnreadablePolicies(pod.Labels)); diff != "" {
 				t.Errorf("unreadable policies: %s", diff)
 			}
+
 			if set.Len() != 2 || len(set.BurstPolicies()) != 0 {
 				t.Errorf("%d policies, %d burst", set.Len(), len(set.BurstPolicies()))
 			}

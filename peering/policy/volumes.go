@@ -60,6 +60,7 @@ func (s Set) needsGate(pod *corev1.Pod) bool {
 	if s.ruleFor(pod.Labels).isNever() {
 		return false
 	}
+
 	v := s.Volumes(pod)
 	switch {
 	case v.Constraint == volumes.Unknown || v.Constraint == volumes.CloneInPeer:

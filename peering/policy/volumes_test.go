@@ -22,6 +22,7 @@ func testVolumes() *volumes.Snapshot {
 		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name,
 			Labels: map[string]string{v1alpha1.LabelPeer: peer}}})
 	}
+
 	spillway := new("spillway")
 	for name, spec := range map[string]corev1.PersistentVolumeClaimSpec{
 		"uploads": {StorageClassName: new("shared")}, "data": {}, "new": {StorageClassName: spillway},
@@ -79,6 +80,7 @@ func TestSteer_Volumes(t *testing.T) {
 					got = append(got, "-")
 				}
 			}
+
 			if strings.Join(got, " ") != want {
 				t.Errorf("%s: got %v, want %s", pvc, got, want)
 			}

@@ -61,6 +61,7 @@ func newServices(mcsClient mcsclient.MulticlusterV1beta1Interface, client kubern
 			}
 		},
 	})
+
 	s.endpoints = informer.New(informer.Options[*discoveryv1.EndpointSlice]{
 		Name: "endpoints of public names",
 		// The EndpointSlices that Spillway creates point at other clusters.
@@ -112,6 +113,7 @@ func (s *Services) Synced() bool {
 	if !s.exports.HasSynced() {
 		return false
 	}
+
 	select {
 	case <-s.needed:
 		return s.endpoints.HasSynced()
@@ -132,10 +134,12 @@ func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
+
 	var all []clusterset.Slice
 	for _, slice := range s.endpoints.Index(indexService, key) {
 		all = append(all, clusterset.Slice{AddressType: slice.AddressType, Endpoints: slice.Endpoints})
 	}
+
 	count := clusterset.CountReadyPods(all)
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")

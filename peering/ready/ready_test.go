@@ -41,12 +41,14 @@ func TestServices(t *testing.T) {
 				Labels: map[string]string{discoveryv1.LabelServiceName: service}},
 			AddressType: discoveryv1.AddressTypeIPv4,
 		}
+
 		for _, isReady := range ready {
 			out.Endpoints = append(out.Endpoints,
 				discoveryv1.Endpoint{Addresses: []string{"10.0.0.1"}, Conditions: discoveryv1.EndpointConditions{Ready: &isReady}})
 		}
 		return out
 	}
+
 	remote := slice("idle", true)
 	remote.Name = "joined"
 	remote.Labels[v1alpha1.LabelExchange] = v1alpha1.ExchangeJoined
@@ -62,20 +64,24 @@ func TestServices(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		services := newServices(mcsClient, core)
 		if services.Synced() {
 			t.Error("synced before Run")
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { services.Run(ctx) })
 		defer running.Wait()
 		defer cancel()
+
 		<-time.After(time.Second)
 		synctest.Wait()
 		if !services.Synced() {
 			t.Error("not synced")
 		}
+
 		const notFound = "404 page not found\n"
 		before := len(core.Actions())
 		for _, row := range []struct {
@@ -100,6 +106,7 @@ func TestServices(t *testing.T) {
 				t.Errorf("%s: %d %q, want %d %q", row.name, w.Code, w.Body, row.status, row.body)
 			}
 		}
+
 		if n := len(core.Actions()) - before; n != 0 {
 			t.Errorf("%d requests to the API server", n)
 		}
@@ -116,11 +123,13 @@ func TestServices_Idle(t *testing.T) {
 		running.Go(func() { services.Run(ctx) })
 		defer running.Wait()
 		defer cancel()
+
 		<-time.After(time.Minute)
 		if n := len(core.Actions()); n != 0 || !services.Synced() {
 			t.Errorf("%d requests; synced: %t", n, services.Synced())
 		}
 	})
+
 	if !(*Services)(nil).Synced() {
 		t.Error("a nil Services is not synced")
 	}

@@ -59,6 +59,7 @@ func withoutPools(a amounts, selects func(label string) bool) amounts {
 			out[corev1.ResourceName(name)] += n
 		}
 	}
+
 	return out
 }
 
@@ -104,11 +105,13 @@ func (r *reservations) observePod(pod *corev1.Pod, requests amounts) {
 	if deadline := quotaDeadline(pod); !deadline.IsZero() {
 		r.terminating[pod.UID] = deadline
 	}
+
 	name := podKey(pod)
 	slot := r.slots[name]
 	if slot == nil {
 		return
 	}
+
 	r.setOccupant(name, slot, pod.UID, requests)
 	if len(excess(slot.pending[pod.UID].requests, requests)) == 0 {
 		delete(slot.pending, pod.UID)
@@ -255,24 +258,28 @@ type admitRequest struct {
 func (l *ledger) admit(req admitRequest, now time.Time) (refusal string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.reservations.expire(now)
 	name := podKey(req.pod)
 	slot := l.reservations.slots[name]
 	if slot == nil {
 		slot = &podSlot{}
 	}
+
 	existing, resize := l.pods[req.pod.UID]
 	current := slot.requests
 	requests := inPool(ownerOf(req.pod).pool, podRequests(req.pod))
 	if resize {
 		current = inPool(existing.pool, existing.requests)
 	}
+
 	increase := excess(maxAmounts(requests, slot.maxPending()), current)
 	used := amounts{}
 	used.add(slot.reserved, -1)
 	for namespace := range req.namespaces {
 		used.add(l.reservations.requests[namespace], 1)
 	}
+
 	if req.check(increase, used) != "" {
 		used.add(l.stuckRequestsLocked(req.namespaces, now), -1)
 		refusal = req.check(increase, used)
@@ -280,6 +287,7 @@ func (l *ledger) admit(req admitRequest, now time.Time) (refusal string) {
 			return refusal
 		}
 	}
+
 	if !req.dryRun {
 		if resize {
 			l.reservations.setOccupant(name, slot, req.pod.UID, current)
@@ -297,6 +305,7 @@ func (req admitRequest) check(increase, used amounts) string {
 		}
 		pool := poolOf(ownerOf(req.pod).pool)
 		samePool := func(label string) bool { return poolOf(label).name == pool.name }
+
 		increase := withoutPools(increase, samePool)
 		limits := maps.Clone(pool.limits)
 		for name := range increase {
@@ -304,10 +313,12 @@ func (req admitRequest) check(increase, used amounts) string {
 				limits[name] = 0
 			}
 		}
+
 		if refusal := checkLimits(objectName+", pool: "+pool.name, increase, withoutPools(used, samePool), limits); refusal != "" {
 			return refusal
 		}
 	}
+
 	all := func(string) bool { return true }
 	return checkLimits(objectName, withoutPools(increase, all), withoutPools(used, all), req.limits)
 }
@@ -348,6 +359,7 @@ func checkLimits(quota string, increase, used, limits amounts) string {
 	if len(over) == 0 {
 		return ""
 	}
+
 	list := func(a amounts) string {
 		var out []string
 		quantities := a.list()
@@ -385,13 +397,16 @@ func (c *Caches) Admit(pod *corev1.Pod, dryRun bool, now time.Time) (refusal str
 	if !known || !c.Synced() {
 		return ""
 	}
+
 	consumer := ns.Labels[v1alpha1.LabelTenant]
 	c.mu.Lock()
 	limits, hasOffer := c.offered[consumer]
 	c.mu.Unlock()
+
 	if !hasOffer {
 		return ""
 	}
+
 	return c.ledger.admit(admitRequest{
 		pod: pod, limits: limits.total, pools: limits.pools, namespaces: c.NamespacesOf(consumer), dryRun: dryRun,
 	}, now)

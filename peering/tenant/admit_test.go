@@ -42,6 +42,7 @@ func TestAdmit_ManyNamespacesAtOnce(t *testing.T) {
 			}
 		}
 	}
+
 	if admitted != 16 {
 		t.Errorf("%d pods of 2 CPUs were admitted although 32 CPUs are offered, want 16", admitted)
 	}
@@ -53,6 +54,7 @@ func TestAdmit(t *testing.T) {
 	const exceeded = "exceeded quota: spillway, requested: requests.cpu=2, used: requests.cpu=3, limited: requests.cpu=4"
 	gpu := pod("new", "blog-1f2e", "", "1", "1Gi")
 	gpu.Spec.Containers[0].Resources.Requests["example.org/gpu"] = resource.MustParse("1")
+
 	next := pod("new", "blog-1f2e", "", "2", "1Gi")
 	for name, row := range map[string]struct {
 		setup func(l *ledger)
@@ -163,6 +165,7 @@ func TestAdmit_RandomInterleavings(t *testing.T) {
 					t.Fatalf("%d CPUs and %d pods exist, but the offer is %d and %d", cpu, pods, offeredCPU, offeredPods)
 				}
 			}
+
 			w.drain()
 			if w.stored < 20 || w.rejected < 20 {
 				t.Errorf("%d pods were stored and %d rejected: too few for a meaningful test", w.stored, w.rejected)
@@ -237,6 +240,7 @@ func (w *simulation) step() {
 			w.enqueueEvent(func() { w.ledger.setPod(p.UID, nil) })
 		}
 	}
+
 	for len(w.events) > 0 && (w.random.IntN(3) == 0 || w.now.After(w.events[0].deadline)) {
 		w.events[0].deliver()
 		w.events = w.events[1:]
@@ -248,12 +252,14 @@ func (w *simulation) drain() {
 	for _, e := range w.events {
 		e.deliver()
 	}
+
 	res := &w.ledger.reservations
 	counted := int64(0)
 	res.expire(w.now.Add(reservationTTL + 1))
 	for _, space := range res.requests {
 		counted += space[corev1.ResourceCPU] / 1000
 	}
+
 	if actual, _ := w.requested(); counted != actual || len(res.slots)+len(res.slotByUID)+len(res.queue) > 0 {
 		w.Errorf("%d CPUs counted, %d in use; %d slots, %d occupants and %d reservations are left", counted, actual,
 			len(res.slots), len(res.slotByUID), len(res.queue))
@@ -287,17 +293,20 @@ func (w *simulation) storeOne() {
 	if len(w.admitted) == 0 {
 		return
 	}
+
 	i := w.random.IntN(len(w.admitted))
 	a := w.admitted[i]
 	w.admitted = append(w.admitted[:i], w.admitted[i+1:]...)
 	if _, exists := w.pods[a.pod.UID]; exists != a.resize || w.now.After(a.expires) || w.random.IntN(5) == 0 {
 		return
 	}
+
 	for _, p := range w.pods {
 		if p.Name == a.pod.Name && p.Namespace == a.pod.Namespace && p.UID != a.pod.UID {
 			return
 		}
 	}
+
 	w.stored++
 	w.pods[a.pod.UID] = a.pod
 	w.enqueueEvent(func() { w.ledger.setPod(a.pod.UID, a.pod) })

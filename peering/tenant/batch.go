@@ -32,10 +32,12 @@ func (c *cursor) next(pending []string, size int) []string {
 	if !c.more {
 		return sorted
 	}
+
 	start, found := slices.BinarySearch(sorted, c.last)
 	if found {
 		start++
 	}
+
 	batch := slices.Concat(sorted[start:], sorted[:start])[:size]
 	c.last = batch[size-1]
 	return batch
@@ -49,6 +51,7 @@ func (c *cursor) newFirst(missing, outdated []string, size int, budget time.Dura
 				return
 			}
 		}
+
 		start := time.Now()
 		batch := c.next(outdated, size)
 		for i, key := range batch {

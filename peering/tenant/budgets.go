@@ -125,6 +125,7 @@ func (t *Tenants) deleteBudgets(ctx context.Context, want Tenant, state *State) 
 			versions[namespace] = quota.ResourceVersion
 		}
 	}
+
 	// Background propagation removes the finalizers of the garbage collector. A budget that is only terminating still
 	// blocks evictions.
 	opts := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationBackground)}
@@ -136,5 +137,6 @@ func (t *Tenants) deleteBudgets(ctx context.Context, want Tenant, state *State) 
 		}
 		state.budgetsDeleted[namespace] = versions[namespace]
 	}
+
 	return err
 }

@@ -64,6 +64,7 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 		return known && ns.Labels[v1alpha1.LabelIngressClass] != "" &&
 			ns.Annotations[v1alpha1.AnnotationIngressNames] == string(v1alpha1.ExternalNamesRefused)
 	})
+
 	core := client.CoreV1()
 	selectTenants := func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelTenant }
 	c.Nodes = informer.New(informer.Options[*corev1.Node]{
@@ -77,6 +78,7 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 			nodeChanged(oldObj, newObj)
 		},
 	})
+
 	c.initPods(client, podChanged)
 	c.Namespaces = informer.New(informer.Options[*corev1.Namespace]{
 		Name: "tenant namespaces", ListWatch: informer.ListWatch(client, core.Namespaces(), selectTenants),
@@ -90,6 +92,7 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 			tenantChanged()
 		},
 	})
+
 	c.Requests = informer.New(informer.Options[*corev1.ConfigMap]{
 		Name: "tenant requests", ListWatch: informer.ListWatch(client, core.ConfigMaps(metav1.NamespaceAll), selectTenants),
 		Trim: trimRequests,
@@ -99,6 +102,7 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 			}
 		},
 	})
+
 	c.deviceClasses = newDeviceClassCache(client, c.ledger.markChanged)
 	c.budgets = newBudgetCache(client, c.ledger.markChanged)
 	c.initCredentialsAndQuotas(client, selectTenants, tenantChanged)
@@ -129,6 +133,7 @@ func (c *Caches) initPods(client kubernetes.Interface, podChanged func(types.UID
 				c.ledger.setPod(oldObj.UID, nil)
 				podChanged(oldObj.UID, nil)
 			}
+
 			if newObj != nil {
 				podChanged(newObj.UID, newObj)
 				c.ledger.setPod(newObj.UID, newObj)
@@ -162,6 +167,7 @@ func (c *Caches) initCredentialsAndQuotas(client kubernetes.Interface, selectTen
 		Trim:    func(secret *corev1.Secret) { *secret = corev1.Secret{ObjectMeta: trimmedMeta(&secret.ObjectMeta)} },
 		Changed: func(_, _ *corev1.Secret) { tenantChanged() },
 	})
+
 	c.quotas = informer.New(informer.Options[*corev1.ResourceQuota]{
 		Name: "tenant quotas", ListWatch: informer.IfAllowed(informer.ListWatch(client,
 			core.ResourceQuotas(metav1.NamespaceAll), selectTenants)),
@@ -236,6 +242,7 @@ func trimNode(node *corev1.Node) {
 	if network != "" {
 		node.Annotations = map[string]string{podnet.AnnotationOVN: network}
 	}
+
 	node.Status = corev1.NodeStatus{
 		Allocatable: node.Status.Allocatable, Conditions: node.Status.Conditions, Addresses: node.Status.Addresses,
 		DaemonEndpoints: node.Status.DaemonEndpoints, DeclaredFeatures: node.Status.DeclaredFeatures,

@@ -19,26 +19,31 @@ func (p poolOffer) capacity() v1alpha1.PoolCapacity {
 	if p.Grows != nil {
 		newNode = amountsOf(p.Grows.NodeSize)
 	}
+
 	names := slices.Sorted(maps.Keys(p.total))
 	largest := amounts{}
 	for _, name := range names {
 		largest[name] = newNode[name]
 	}
+
 	var free []amounts
 	for _, node := range p.nodes {
 		available := onlyKeys(node.available, names...)
 		if canGrow && !isLarger(available, newNode) {
 			continue
 		}
+
 		for name, n := range available {
 			largest[name] = max(largest[name], n)
 		}
+
 		if canGrow { // the consumer subtracts its pods itself, so that they cause no write
 			free = append(free, available)
 		} else {
 			free = append(free, amounts(available).minus(node.used))
 		}
 	}
+
 	c := v1alpha1.PoolCapacity{Nodes: int32(len(p.nodes)), LargestNode: largest.list(), FreeNodes: groupNodes(free), Grows: p.Grows}
 	if len(c.FreeNodes) > 0 && !canGrow {
 		c.ScheduledPods = int32(p.scheduled[corev1.ResourcePods] / 1000)
@@ -68,10 +73,12 @@ func groupNodes(free []amounts) []v1alpha1.FreeNodes {
 			largest[name] = max(largest[name], n)
 		}
 	}
+
 	names := slices.Sorted(maps.Keys(largest))
 	if i := slices.Index(names, corev1.ResourceCPU); i > 0 { // the first resource decides the order
 		names[0], names[i] = names[i], names[0]
 	}
+
 	vectorOf := func(a amounts) []int64 {
 		v := make([]int64, len(names))
 		for i, name := range names {
@@ -79,10 +86,12 @@ func groupNodes(free []amounts) []v1alpha1.FreeNodes {
 		}
 		return v
 	}
+
 	vectors := make([][]int64, len(free))
 	for i, node := range free {
 		vectors[i] = vectorOf(node)
 	}
+
 	slices.SortFunc(vectors, func(a, b []int64) int { return slices.Compare(b, a) })
 	var groups []nodeGroup
 	for scale := vectorOf(largest); len(vectors) > 0; {
@@ -91,12 +100,14 @@ func groupNodes(free []amounts) []v1alpha1.FreeNodes {
 		for count < len(vectors) && slices.Equal(vectors[count], v) {
 			count++
 		}
+
 		groups = append(groups, nodeGroup{int32(count), v, slices.Clone(v)})
 		vectors = vectors[count:]
 		if len(groups) > v1alpha1.MaxFreeNodes {
 			groups = mergeClosest(groups, scale)
 		}
 	}
+
 	slices.SortStableFunc(groups, func(a, b nodeGroup) int { return slices.Compare(b.low, a.low) })
 	var out []v1alpha1.FreeNodes
 	for _, g := range groups {
@@ -123,6 +134,7 @@ func mergeClosest(groups []nodeGroup, scale []int64) []nodeGroup {
 			for k, n := range scale {
 				spread += float64(max(a.high[k], b.high[k])-min(a.low[k], b.low[k])) / float64(max(n, 1))
 			}
+
 			if cost := spread * math.Sqrt(float64(a.count+b.count)); cost < least {
 				into = i
 				from = j
@@ -130,6 +142,7 @@ func mergeClosest(groups []nodeGroup, scale []int64) []nodeGroup {
 			}
 		}
 	}
+
 	a := &groups[into]
 	b := groups[from]
 	a.count += b.count
@@ -166,6 +179,7 @@ func (f *capacityFilter) filter(published *v1alpha1.PoolCapacity, exact v1alpha1
 		f.pending = nil
 		return exact
 	}
+
 	return *published
 }
 
@@ -195,6 +209,7 @@ func capacityDiffersNotably(a, b *v1alpha1.PoolCapacity) bool {
 		differ(amountsOf(a.LargestNode), amountsOf(b.LargestNode)) {
 		return true
 	}
+
 	largestA, sumA := summarizeGaps(a.FreeNodes)
 	largestB, sumB := summarizeGaps(b.FreeNodes)
 	return !b.CanGrow() && (differ(largestA, largestB) || differ(sumA, sumB))

@@ -134,16 +134,19 @@ func (c *Caches) credentialVersions(namespace string) []string {
 	if ns, ok := c.Namespaces.Get("", namespace); ok {
 		out = append(out, ns.Name+"@"+ns.ResourceVersion)
 	}
+
 	for _, name := range []string{v1alpha1.InvitationConfigMap, v1alpha1.RotationConfigMap} {
 		if cm, ok := c.Requests.Get(namespace, name); ok {
 			out = append(out, name+"@"+cm.ResourceVersion)
 		}
 	}
+
 	for _, secret := range c.credentials.List() {
 		if secret.Namespace == namespace {
 			out = append(out, secret.Name+"@"+secret.ResourceVersion)
 		}
 	}
+
 	slices.Sort(out)
 	return out
 }
@@ -159,16 +162,19 @@ func (t *Tenants) readCredentials(ctx context.Context, p *v1alpha1.Peering, want
 	if !want.owns(ns) {
 		return in, nil, errForeignNamespace(namespace)
 	}
+
 	in.annotations = ns.Annotations
 	secrets, err := core.Secrets(namespace).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 	if err != nil {
 		return in, nil, fmt.Errorf("list Secrets in namespace %s: %w", namespace, err)
 	}
+
 	for i, secret := range secrets.Items {
 		if strings.HasPrefix(secret.Name, v1alpha1.RenewalSecret) && secret.DeletionTimestamp == nil {
 			in.secrets[secret.Name] = &secrets.Items[i]
 		}
 	}
+
 	if in.invitation, err = t.getConfigMap(ctx, namespace, v1alpha1.InvitationConfigMap); err == nil {
 		in.rotation, err = t.getConfigMap(ctx, namespace, v1alpha1.RotationConfigMap)
 	}
@@ -212,6 +218,7 @@ func (t *Tenants) applyCredentialStep(ctx context.Context, want Tenant, in crede
 	case actionEndRotation:
 		return patchData(ctx, t.Client.CoreV1().ConfigMaps(want.Namespace()).Patch, in.rotation, nil)
 	}
+
 	response, err := step.request.Grant(in.token(step.secret), secret.Name, secret.UID)
 	if err != nil {
 		return err
@@ -240,6 +247,7 @@ func (t *Tenants) commitCredential(ctx context.Context, want Tenant, step creden
 	if step.action == actionJoin {
 		annotations[v1alpha1.AnnotationJoinTime] = timestamp
 	}
+
 	if step.discard {
 		if err := t.deleteAccounts(ctx, want, v1alpha1.TenantAccount); err != nil {
 			return err

@@ -122,6 +122,7 @@ func planCredentials(in credentialInput) credentialStep {
 	if _, discarded := in.annotations[v1alpha1.AnnotationInvalidateTokens]; discarded && !in.revoked {
 		return planInvalidation(in)
 	}
+
 	switch {
 	case in.revoked && len(in.invitation.Data) > 0 && !responded:
 		return credentialStep{action: actionRefuse, refusal: "the provider has revoked access, which withdrew the invitation"}
@@ -132,6 +133,7 @@ func planCredentials(in credentialInput) credentialStep {
 	case in.clusterID == "":
 		return credentialStep{}
 	}
+
 	return planRotation(in)
 }
 
@@ -155,6 +157,7 @@ func planCurrent(in credentialInput) credentialStep {
 	case !in.revoked && token == revokedToken:
 		return credentialStep{action: actionEnable, secret: current}
 	}
+
 	return credentialStep{}
 }
 
@@ -195,6 +198,7 @@ func planRedemption(in credentialInput) credentialStep {
 	case len(in.secrets) > 1:
 		return deleteOthers(in, name)
 	}
+
 	return credentialStep{action: actionRedeem, secret: name, request: request}
 }
 
@@ -206,10 +210,12 @@ func planRotation(in credentialInput) credentialStep {
 	if !ok || !request.Proves(in.token(current)) {
 		return deleteOthers(in, current)
 	}
+
 	next := credentialName(current, string(request.PublicKey))
 	if step := deleteOthers(in, current, next); step.action != actionNone {
 		return step
 	}
+
 	response, _ := credentialdelivery.ParseResponse(in.rotation.Data)
 	token := in.token(next)
 	wait := in.lastCreation.Add(rotationInterval).Sub(in.now)
@@ -224,6 +230,7 @@ func planRotation(in credentialInput) credentialStep {
 	case response.Name != next || response.UID != in.secrets[next].UID:
 		return credentialStep{action: actionRotate, secret: next, request: request}
 	}
+
 	return credentialStep{}
 }
 

@@ -20,6 +20,7 @@ func TestPolicies_Credentials(t *testing.T) {
 	policies := chartPolicies(t)
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: identityNamespace, Labels: map[string]string{v1alpha1.LabelTenant: "id-1"}}}
 	type data = map[string]string
+
 	open := data{"id": "uid-1"}
 	used := data{"id": "uid-1", "request": "first"}
 	request := data{"request": "key"}
@@ -52,12 +53,14 @@ func TestPolicies_Credentials(t *testing.T) {
 			if row.before != nil {
 				r.old = &corev1.ConfigMap{ObjectMeta: meta, Data: row.before}
 			}
+
 			if row.change != nil {
 				after := data{}
 				maps.Copy(after, row.before)
 				maps.Copy(after, row.change)
 				r.object = &corev1.ConfigMap{ObjectMeta: meta, Data: after}
 			}
+
 			if got := validate(t, policies, r); (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}

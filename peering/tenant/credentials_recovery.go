@@ -33,6 +33,7 @@ func (t *Tenants) handleDenial(ctx context.Context, in credentialInput, state *S
 	if in.token(currentCredential(in.annotations)) == "" {
 		return denial
 	}
+
 	state.credentials.denied = denial
 	state.requeueAfter = Soonest(state.requeueAfter, denialRetryInterval)
 	return nil
@@ -44,6 +45,7 @@ func (t *Tenants) forgetTunnelKeys(ctx context.Context, p *v1alpha1.Peering, wan
 	if !step.discard || !want.share.Revoked || t.ForgetNetwork == nil {
 		return nil
 	}
+
 	cm, err := t.getConfigMap(ctx, want.Namespace(), v1alpha1.NetworkConfigMap)
 	if err == nil && len(cm.Data) > 0 {
 		err = patchData(ctx, t.Client.CoreV1().ConfigMaps(want.Namespace()).Patch, cm, nil)
@@ -88,6 +90,7 @@ func (t *Tenants) recordStep(p *v1alpha1.Peering, in credentialInput, step crede
 		reason = v1alpha1.ReasonInvitationRefused
 		message = step.refusal
 	}
+
 	if reason != "" && t.Event != nil {
 		t.Event(p, eventType, reason, message)
 	}
@@ -101,15 +104,18 @@ func (t *Tenants) observeAccess(ctx context.Context, p *v1alpha1.Peering, want T
 	if s.unpeered && !hasWarning(p.Status.Tenant, v1alpha1.ReasonConsumerUnpeered) && t.Event != nil {
 		t.Event(p, corev1.EventTypeNormal, v1alpha1.ReasonConsumerUnpeered, "the consumer has removed its Peering")
 	}
+
 	due := !s.reviewedAt.Equal(state.lastResync)
 	s.reviewedAt = state.lastResync
 	if !due || want.share.Revoked {
 		return
 	}
+
 	secret, err := t.Client.CoreV1().Secrets(want.Namespace()).Get(ctx, currentCredential(s.annotations), metav1.GetOptions{})
 	if err != nil || !metav1.HasLabel(secret.ObjectMeta, labelLastUsed) { // a TokenReview would mark an unused credential as used
 		return
 	}
+
 	review, err := t.Client.AuthenticationV1().TokenReviews().Create(ctx, &authenticationv1.TokenReview{
 		Spec: authenticationv1.TokenReviewSpec{Token: string(secret.Data[corev1.ServiceAccountTokenKey])},
 	}, metav1.CreateOptions{})
@@ -135,5 +141,6 @@ func (s *credentialState) warnings() (warnings []v1alpha1.TenantWarning) {
 			Message: "the consumer has un-peered, but its credential is still valid: end its access with spillway revoke, " +
 				"or see what spillway unpeer --dry-run would delete"})
 	}
+
 	return warnings
 }

@@ -23,6 +23,7 @@ func TestCredentials_ReportsANewSigningKey(t *testing.T) {
 		})
 		f.state.lastResync = f.now
 		(&Tenants{Client: f.client}).observeAccess(t.Context(), f.peering, Tenant{Peering: "home"}, f.state, nil)
+
 		tenant := &v1alpha1.Tenant{Warnings: f.state.credentials.warnings()}
 		if hasWarning(tenant, v1alpha1.ReasonCredentialInvalid) == accepted {
 			t.Errorf("the API server accepts the credential: %t, but the warnings are %v", accepted, tenant.Warnings)

@@ -42,6 +42,7 @@ func newCredentialFixture(t *testing.T, clusterID string) *credentialFixture {
 		if a.GetVerb() == "get" || a.GetVerb() == "list" || (f.writes != 0 && a.GetResource().Resource == "serviceaccounts") {
 			return false, nil, nil
 		}
+
 		f.killed = f.writes == 0 && a.GetResource().Resource != "serviceaccounts"
 		if f.killed {
 			return true, nil, errors.New("killed")
@@ -51,6 +52,7 @@ func newCredentialFixture(t *testing.T, clusterID string) *credentialFixture {
 		}
 		return false, nil, nil
 	})
+
 	f.reconcile()
 	return f
 }
@@ -72,12 +74,14 @@ func (f *credentialFixture) reconcile() {
 		f.must(tenants.ensureIdentity(f.Context(), want, f.state, time.Now()))
 		f.writes = 1
 		f.killed = false
+
 		err := tenants.ensureCredentials(f.Context(), f.peering, want, f.state, f.now)
 		idle := f.writes == 1 && want.consumer == consumerOf(f.peering)
 		f.writes = -1
 		if !f.killed {
 			f.must(err)
 		}
+
 		f.fillSecrets()
 		if idle {
 			return
@@ -184,6 +188,7 @@ func TestCredentials_Rotation(t *testing.T) {
 	if f.requestRotation("guessed") != "" {
 		t.Fatal("a request without the credential was granted")
 	}
+
 	f.requestRotation(firstCredential) // abandoned
 	next := f.requestRotation(firstCredential)
 	f.send(v1alpha1.RotationConfigMap, credentialdelivery.ConfirmationKey, credentialdelivery.Confirmation(firstCredential))
@@ -227,6 +232,7 @@ func TestCredentials_Redemption(t *testing.T) {
 			if row.wantRefusal == "expired" {
 				f.now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 			}
+
 			before := f.valid()
 			key := credentialdelivery.NewKey()
 			credential := f.request(v1alpha1.InvitationConfigMap, key, credentialdelivery.Request{PublicKey: key.Public(), ClusterID: row.claimed})
@@ -238,6 +244,7 @@ func TestCredentials_Redemption(t *testing.T) {
 				}
 				return
 			}
+
 			f.expectValid("after the redemption", credential)
 			if status.State != v1alpha1.InvitationRedeemed || f.state.credentials.joinTime(nil) == nil || !f.deletedAccount(v1alpha1.TenantAccount) {
 				t.Errorf("status %+v, state %+v", status, f.state.credentials)
@@ -269,6 +276,7 @@ func TestCredentials_Revocation(t *testing.T) {
 	if f.requestRotation(revokedToken) != "" || !f.deletedAccount(v1alpha1.TenantAccount) || !f.deletedAccount(v1alpha1.InvitedAccount) {
 		t.Error("the tenant still has access")
 	}
+
 	f.peering.Spec.Share.Revoked = false
 	f.reconcile()
 	f.expectValid("after the undo", firstCredential)
@@ -285,10 +293,12 @@ func TestPlanCredentials_InvalidatesTokensAfterTheCacheTime(t *testing.T) {
 		annotations: map[string]string{v1alpha1.AnnotationCredentialIssueTime: "", v1alpha1.AnnotationInvalidateTokens: "true"},
 		secrets:     map[string]*corev1.Secret{v1alpha1.RenewalSecret: {}},
 	}
+
 	step := planCredentials(in)
 	if step.action != actionNone || step.after != authenticationCacheTime-time.Second {
 		t.Fatalf("a second after the deletion: %+v", step)
 	}
+
 	in.now = in.now.Add(step.after)
 	if step := planCredentials(in); step.action != actionInvalidate {
 		t.Errorf("after the cache time: %+v", step)

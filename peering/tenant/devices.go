@@ -41,6 +41,7 @@ func withholdDevices(o offer, classes []*resourcev1.DeviceClass) offer {
 	classes = slices.SortedFunc(slices.Values(classes), func(a, b *resourcev1.DeviceClass) int {
 		return cmp.Or(b.CreationTimestamp.Compare(a.CreationTimestamp.Time), cmp.Compare(a.Name, b.Name))
 	})
+
 	taken := map[string]bool{}
 	for _, class := range classes {
 		names := []corev1.ResourceName{corev1.ResourceName(resourcev1.ResourceDeviceClassPrefix + class.Name)}
@@ -48,10 +49,12 @@ func withholdDevices(o offer, classes []*resourcev1.DeviceClass) offer {
 			names = append(names, corev1.ResourceName(*name))
 			taken[*name] = true
 		}
+
 		var limit int64
 		for _, name := range names {
 			limit += o.total[name]
 		}
+
 		for _, name := range names {
 			// No pod can request an invalid name, and it would make the whole quota invalid.
 			if _, offered := o.total[name]; !offered && len(validation.IsQualifiedName(string(quotaName(name)))) == 0 {
@@ -59,5 +62,6 @@ func withholdDevices(o offer, classes []*resourcev1.DeviceClass) offer {
 			}
 		}
 	}
+
 	return o
 }

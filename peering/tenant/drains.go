@@ -32,6 +32,7 @@ type cordonedNodes struct {
 func (c *cordonedNodes) observe(before, after *corev1.Node, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	name := cmp.Or(after, before).Name
 	_, known := c.since[name]
 	switch {
@@ -76,6 +77,7 @@ func (t *Tenants) overduePods(want Tenant, state *State, namespaces map[string]b
 	if want.holdLimit() == 0 {
 		return nil
 	}
+
 	const forever = 100 * 365 * 24 * 3600 // keeps the Duration from overflowing
 	nodes, next := t.Caches.cordoned.overdue(time.Duration(min(want.holdLimit(), forever))*time.Second, now)
 	state.requeueAfter = Soonest(state.requeueAfter, next)
@@ -87,6 +89,7 @@ func (t *Tenants) overduePods(want Tenant, state *State, namespaces map[string]b
 			}
 		}
 	}
+
 	return pods
 }
 
@@ -103,6 +106,7 @@ func (t *Tenants) limitDrains(ctx context.Context, want Tenant, state *State, no
 		if state.overdue[pod.Namespace] || (!overdue[pod.Namespace] && len(t.Caches.budgets.Index(indexUnlimited, pod.Namespace)) > 0) {
 			overdue[pod.Namespace] = true
 		}
+
 		if !metav1.HasLabel(pod.ObjectMeta, v1alpha1.LabelHoldExpired) {
 			writes[string(uid)] = func() error { return t.setHoldExpired(ctx, pod, true) }
 		} else if ptr.Deref(pod.DeletionGracePeriodSeconds, 0) > maxGrace {
@@ -112,11 +116,13 @@ func (t *Tenants) limitDrains(ctx context.Context, want Tenant, state *State, no
 			}
 		}
 	}
+
 	for _, pod := range t.Caches.Pods.Index(indexHoldExpired, "") {
 		if namespaces[pod.Namespace] && pods[pod.UID] == nil && pod.Spec.NodeName != "" && t.hasNode(pod.Spec.NodeName) {
 			writes[string(pod.UID)] = func() error { return t.setHoldExpired(ctx, pod, false) }
 		}
 	}
+
 	state.overdue = overdue
 	for _, uid := range state.cursors.holds.next(slices.Collect(maps.Keys(writes)), podBatch) {
 		if writeErr := writes[uid](); writeErr != nil && !apierrors.IsNotFound(writeErr) && !apierrors.IsConflict(writeErr) {
@@ -138,10 +144,12 @@ func (t *Tenants) setHoldExpired(ctx context.Context, pod *corev1.Pod, expired b
 		meta["labels"] = map[string]any{v1alpha1.LabelHoldExpired: "true"}
 		meta["annotations"] = map[string]any{autoscaler.AnnotationSafeToEvict: "true", autoscaler.AnnotationDoNotDisrupt: nil}
 	}
+
 	patch, err := json.Marshal(map[string]any{"metadata": meta})
 	if err != nil {
 		return err
 	}
+
 	_, err = t.Client.CoreV1().Pods(pod.Namespace).Patch(ctx, pod.Name, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: providerFieldManager})
 	return err

@@ -24,11 +24,13 @@ func TestCordonedNodes(t *testing.T) {
 		n.Spec.Unschedulable = cordoned
 		return n
 	}
+
 	var c cordonedNodes
 	c.observe(nil, node("a", true), start)
 	c.observe(node("b", false), node("b", true), start.Add(time.Minute))
 	c.observe(nil, node("c", false), start)
 	c.observe(node("a", true), node("a", true), start.Add(time.Minute)) // heartbeats change nothing
+
 	expect := func(after, wantNext time.Duration, want ...string) {
 		t.Helper()
 		got, next := c.overdue(10*time.Minute, start.Add(after))
@@ -37,6 +39,7 @@ func TestCordonedNodes(t *testing.T) {
 			t.Errorf("after %s: %v, the next in %s; want %v in %s", after, got, next, want, wantNext)
 		}
 	}
+
 	expect(9*time.Minute, time.Minute)
 	expect(10*time.Minute, time.Minute, "a")
 	expect(11*time.Minute, 0, "a", "b")
@@ -69,11 +72,13 @@ func TestEnsure_HoldLimit(t *testing.T) {
 				if row.older {
 					p.peering.Status.Tenant = &v1alpha1.Tenant{}
 				}
+
 				namespace := p.want.namespaceName("n0")
 				for _, held := range []*corev1.Pod{pod("twin", namespace, "node", "1", "0"), pod("own", "default", "node", "1", "0")} {
 					held.Annotations = map[string]string{autoscaler.AnnotationDoNotDisrupt: "true", autoscaler.AnnotationSafeToEvict: "false"}
 					p.check(p.client.CoreV1().Pods(held.Namespace).Create(t.Context(), held, metav1.CreateOptions{}))
 				}
+
 				expect := func(after time.Duration, namespace, name string, expired bool) {
 					t.Helper()
 					p.now = p.now.Add(after)
@@ -84,6 +89,7 @@ func TestEnsure_HoldLimit(t *testing.T) {
 						t.Errorf("pod %s has %v and %v, want expired: %t", name, got.Labels, got.Annotations, expired)
 					}
 				}
+
 				p.updateNode(func(n *corev1.Node) { n.Spec.Taints = []corev1.Taint{{Key: row.taint}} })
 				expect(59*time.Minute, namespace, "twin", false)
 				expect(time.Minute, namespace, "twin", row.expires)
@@ -123,6 +129,7 @@ func TestCaches_MarksTwinsOfDeletedNode(t *testing.T) {
 		p.settle()
 		p.check(nil, p.client.CoreV1().Nodes().Delete(t.Context(), "node", metav1.DeleteOptions{}))
 		synctest.Wait()
+
 		conditions := p.stored("pods", p.want.namespaceName("n0"), "twin").(*corev1.Pod).Status.Conditions
 		if len(conditions) != 1 || conditions[0].Reason != v1alpha1.ReasonNodeDeleted || p.count("patch", "pods") != 1 {
 			t.Errorf("the twin has the conditions %v after %d patches", conditions, p.count("patch", "pods"))
@@ -140,6 +147,7 @@ func TestPolicies_Hold(t *testing.T) {
 		change(pod)
 		return pod
 	}
+
 	unchanged := expired(func(*corev1.Pod) {})
 	unlabeled := expired(func(pod *corev1.Pod) { pod.Labels = nil })
 	held := expired(func(pod *corev1.Pod) { pod.Annotations[autoscaler.AnnotationDoNotDisrupt] = "true" })

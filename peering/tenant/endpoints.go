@@ -86,9 +86,11 @@ func (f *HomeEndpoints) Set(origin string, lost bool, reachable []netip.Prefix) 
 		delete(f.lost, origin)
 	}
 	f.mu.Unlock()
+
 	if !changed {
 		return
 	}
+
 	for _, s := range f.slices.Index(indexOrigin, origin) {
 		f.queue.Add(types.NamespacedName{Namespace: s.Namespace, Name: s.Name})
 	}
@@ -98,10 +100,12 @@ func (f *HomeEndpoints) Set(origin string, lost bool, reachable []netip.Prefix) 
 func (f *HomeEndpoints) reachabilityCheck(origin string) func(discoveryv1.Endpoint) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	consumer, lost := f.lost[origin]
 	if !lost {
 		return nil
 	}
+
 	return func(e discoveryv1.Endpoint) bool {
 		return len(e.Addresses) > 0 && !slices.ContainsFunc(e.Addresses, func(text string) bool {
 			a, err := netip.ParseAddr(text)
@@ -128,10 +132,12 @@ func (f *HomeEndpoints) sync(ctx context.Context, name types.NamespacedName) err
 	if !ok {
 		return nil
 	}
+
 	isReachable := f.reachabilityCheck(cached.Labels[v1alpha1.LabelOrigin])
 	if _, marked := cached.Annotations[v1alpha1.AnnotationEndpointsSaid]; isReachable == nil && !marked {
 		return nil
 	}
+
 	live, err := f.client.DiscoveryV1().EndpointSlices(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -139,10 +145,12 @@ func (f *HomeEndpoints) sync(ctx context.Context, name types.NamespacedName) err
 	if err != nil {
 		return fmt.Errorf("get EndpointSlice %s: %w", name, err)
 	}
+
 	patch, err := readinessPatch(live, isReachable)
 	if patch == nil || err != nil {
 		return err
 	}
+
 	_, err = f.client.DiscoveryV1().EndpointSlices(name.Namespace).Patch(ctx, name.Name, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: providerFieldManager})
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -158,6 +166,7 @@ func readinessPatch(live *discoveryv1.EndpointSlice, isReachable func(discoveryv
 	if isReachable == nil && !marked {
 		return nil, nil
 	}
+
 	var conditions []discoveryv1.EndpointConditions
 	if !marked {
 		for _, e := range live.Endpoints {
@@ -166,6 +175,7 @@ func readinessPatch(live *discoveryv1.EndpointSlice, isReachable func(discoveryv
 	} else if json.Unmarshal([]byte(saved), &conditions) != nil || len(conditions) != len(live.Endpoints) {
 		conditions = nil // the annotation or the endpoints were modified; the consumer will fix the slice
 	}
+
 	endpoints := live.DeepCopy().Endpoints
 	for i := range endpoints {
 		if conditions != nil {
@@ -177,6 +187,7 @@ func readinessPatch(live *discoveryv1.EndpointSlice, isReachable func(discoveryv
 			}
 		}
 	}
+
 	var annotation any // null removes the annotation
 	if isReachable != nil {
 		if conditions == nil || apiequality.Semantic.DeepEqual(endpoints, live.Endpoints) {
@@ -188,6 +199,7 @@ func readinessPatch(live *discoveryv1.EndpointSlice, isReachable func(discoveryv
 		}
 		annotation = string(text)
 	}
+
 	return json.Marshal(map[string]any{
 		"metadata": map[string]any{
 			"resourceVersion": live.ResourceVersion, "annotations": map[string]any{v1alpha1.AnnotationEndpointsSaid: annotation},

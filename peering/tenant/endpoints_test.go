@@ -34,6 +34,7 @@ func TestHomeEndpoints(t *testing.T) {
 				},
 			}
 		}
+
 		client := informertest.NewClientset(slice("web", "lost"), slice("db", "well"))
 		f := NewHomeEndpoints(client, zaptest.NewLogger(t))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -41,6 +42,7 @@ func TestHomeEndpoints(t *testing.T) {
 		running.Go(func() { f.Run(ctx) })
 		defer running.Wait()
 		defer cancel()
+
 		expect := func(what string, want map[string][2]bool, writes int) {
 			t.Helper()
 			<-time.After(time.Minute)
@@ -51,24 +53,29 @@ func TestHomeEndpoints(t *testing.T) {
 					patches++
 				}
 			}
+
 			if patches != writes {
 				t.Errorf("%s: %d writes, want %d", what, patches, writes)
 			}
+
 			for name, ready := range want {
 				got, err := client.DiscoveryV1().EndpointSlices("shop").Get(ctx, name, metav1.GetOptions{})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				for i, e := range got.Endpoints {
 					if (*e.Conditions.Ready != ready[0] && i == 0) || *e.Conditions.Serving != ready[1] {
 						t.Errorf("%s: endpoint %d of %s is %+v", what, i, name, e.Conditions)
 					}
 				}
+
 				if !*got.Endpoints[1].Conditions.Terminating {
 					t.Errorf("%s: %s lost the terminating condition", what, name)
 				}
 			}
 		}
+
 		yes := [2]bool{true, true}
 		no := [2]bool{false, false}
 		expect("all is well", map[string][2]bool{"web": yes, "db": yes}, 0)

@@ -118,15 +118,18 @@ func (s *State) resync(want Tenant, now time.Time) time.Duration {
 		s.identityAppliedAt = time.Time{}
 		s.terms = termsState{}
 	}
+
 	oldest := ""
 	for homeName, ns := range s.namespaces {
 		if now.Sub(ns.appliedAt) > resyncInterval && (oldest == "" || ns.appliedAt.Before(s.namespaces[oldest].appliedAt)) {
 			oldest = homeName
 		}
 	}
+
 	if oldest == "" {
 		return 0
 	}
+
 	if now.Sub(s.lastNamespaceResync) >= resyncSpacing {
 		s.lastNamespaceResync = now
 		s.namespaces[oldest] = appliedNamespace{appliedAt: now}
@@ -216,6 +219,7 @@ func (t *Tenants) stateFor(p *v1alpha1.Peering, now time.Time) *State {
 		}
 		t.Made[p.Name] = state
 	}
+
 	if !apiequality.Semantic.DeepEqual(state.share, p.Spec.Share) {
 		state.share = p.Spec.Share.DeepCopy()
 		state.terms = termsState{}
@@ -256,6 +260,7 @@ func (t *Tenants) applyNamespace(ctx context.Context, want Tenant, name string, 
 	case existing.DeletionTimestamp != nil:
 		return fmt.Errorf("namespace %s is still being deleted: it will be recreated afterwards", name)
 	}
+
 	if err := apply(); err != nil {
 		return fmt.Errorf("apply namespace %s: %w", name, err)
 	}

@@ -24,6 +24,7 @@ func TestTenants_Identity(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, b := range list.Items {
 			if b.Namespace != want.Namespace() { // deleted with its namespace
 				names = append(names, b.Namespace+"/"+b.Name+" "+b.RoleRef.Name)
@@ -31,6 +32,7 @@ func TestTenants_Identity(t *testing.T) {
 		}
 		return names
 	}
+
 	for round, writes := range []bool{true, false} {
 		client.ClearActions()
 		if err := tenants.ensureIdentity(t.Context(), want, state, time.Now()); err != nil {
@@ -40,16 +42,19 @@ func TestTenants_Identity(t *testing.T) {
 			t.Errorf("round %d: %d requests", round, n)
 		}
 	}
+
 	if diff := cmp.Diff([]string{"spillway-system/spillway-tenant-home spillway-tenant-usage", "spillway-system/spillwayd "},
 		bindings()); diff != "" {
 		t.Errorf("RoleBindings outside the tenant's namespaces (-want +got):\n%s", diff)
 	}
+
 	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{ClusterID: "id-1"}}
 	for range 2 {
 		if _, err := tenants.Remove(t.Context(), p, false); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if diff := cmp.Diff([]string{"spillway-system/spillwayd "}, bindings()); diff != "" {
 		t.Errorf("RoleBindings after Remove (-want +got):\n%s", diff)
 	}

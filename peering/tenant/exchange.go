@@ -24,6 +24,7 @@ func (t *Tenants) ensureExchange(ctx context.Context, want Tenant, state *State,
 	if wanted == state.exchange && (wanted || !previous) {
 		return wanted, nil
 	}
+
 	namespace := want.Namespace()
 	opts := metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
 	if wanted {
@@ -33,10 +34,12 @@ func (t *Tenants) ensureExchange(ctx context.Context, want Tenant, state *State,
 			return previous, fmt.Errorf("apply ResourceQuota %s/%s: %w", namespace, exchangeName, err)
 		}
 	}
+
 	if _, err := t.Client.RbacV1().RoleBindings(namespace).Apply(ctx, want.exchangeBinding(wanted), opts); err != nil {
 		return previous, fmt.Errorf("apply RoleBinding %s/%s: %w (the role %s comes with the chart's services.enabled)",
 			namespace, exchangeName, err, roleExchange)
 	}
+
 	state.exchange = wanted
 	return wanted, nil
 }

@@ -26,6 +26,7 @@ func (e *exhaustion) update(p poolSurvey, now time.Time) (requeueAfter time.Dura
 		*e = exhaustion{}
 		return 0
 	}
+
 	nodeSize := amountsOf(p.Grows.NodeSize)
 	spent := map[types.UID]bool{}
 	for _, pod := range p.waiting {
@@ -44,6 +45,7 @@ func (e *exhaustion) update(p poolSurvey, now time.Time) (requeueAfter time.Dura
 			}
 		}
 	}
+
 	e.spent = spent
 	if !now.Before(e.until) {
 		e.until = time.Time{}

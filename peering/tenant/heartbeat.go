@@ -26,6 +26,7 @@ func (h *heartbeat) update(p *v1alpha1.Peering, requests *corev1.ConfigMap, pods
 	if requests != nil {
 		value = requests.Annotations[v1alpha1.AnnotationHeartbeat]
 	}
+
 	switch {
 	case value == "" || pods == 0:
 		*h = heartbeat{value: value, since: now}
@@ -36,9 +37,11 @@ func (h *heartbeat) update(p *v1alpha1.Peering, requests *corev1.ConfigMap, pods
 	case value != h.value:
 		*h = heartbeat{value: value, since: now}
 	}
+
 	if left := heartbeatTimeout - now.Sub(h.since); left > 0 {
 		return left
 	}
+
 	h.warning = fmt.Sprintf("the consumer has sent no heartbeat for more than %.0f minutes, and its pods still run here (%d): "+
 		"if the consumer is permanently lost, delete them with spillway revoke %s --terminate-pods", heartbeatTimeout.Minutes(), pods, p.Name)
 	return 0

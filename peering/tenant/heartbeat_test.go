@@ -35,6 +35,7 @@ func TestHeartbeat(t *testing.T) {
 		if step.restart {
 			h = heartbeat{}
 		}
+
 		requests := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: Tenant{Peering: "home"}.Namespace(), Name: v1alpha1.RequestsConfigMap,
 			Annotations: map[string]string{v1alpha1.AnnotationHeartbeat: step.value}}}
 		trimRequests(requests)

@@ -23,36 +23,43 @@ func (t *Tenants) ensureIdentity(ctx context.Context, want Tenant, state *State,
 	if err := t.loadAudiences(ctx); err != nil {
 		return err
 	}
+
 	want.audiences = t.audiences
 	if err := t.applyIdentityNamespace(ctx, want); err != nil {
 		return err
 	}
+
 	id := want.identity()
 	opts := applyOptions()
 	ns := want.Namespace()
 	core := t.Client.CoreV1()
 	rbac := t.Client.RbacV1()
+
 	for _, name := range id.accounts {
 		if err := t.applyAccount(ctx, want, name); err != nil {
 			return err
 		}
 	}
+
 	for _, cm := range id.configMaps {
 		if _, err := core.ConfigMaps(ns).Apply(ctx, cm, opts); err != nil {
 			return fmt.Errorf("apply ConfigMap %s/%s: %w", ns, *cm.Name, err)
 		}
 	}
+
 	for _, b := range append(id.bindings, id.usage) {
 		if _, err := rbac.RoleBindings(*b.Namespace).Apply(ctx, b, opts); err != nil {
 			return withRoleHint(fmt.Errorf("apply RoleBinding %s/%s: %w", *b.Namespace, *b.Name, err))
 		}
 	}
+
 	if _, err := rbac.ClusterRoles().Apply(ctx, id.clusterRole, opts); err != nil {
 		return fmt.Errorf("apply ClusterRole %s: %w", want.clusterObjectName(), err)
 	}
 	if _, err := rbac.ClusterRoleBindings().Apply(ctx, id.clusterBinding, opts); err != nil {
 		return fmt.Errorf("apply ClusterRoleBinding %s: %w", want.clusterObjectName(), err)
 	}
+
 	state.identityAppliedAt = now
 	state.tokenRenewal = want.tokenRenewal
 	state.revoked = want.share.Revoked

@@ -60,6 +60,7 @@ func newExternalNameController(client kubernetes.Interface, isForbidden func(nam
 func (e *externalNameController) run(ctx context.Context) {
 	stop := context.AfterFunc(ctx, e.queue.ShutDown)
 	defer stop()
+
 	for {
 		service, quit := e.queue.Get()
 		if quit {
@@ -79,12 +80,14 @@ func (e *externalNameController) deleteIngresses(ctx context.Context, service ty
 	if !e.isForbidden(service.Namespace) {
 		return nil
 	}
+
 	client := e.client.NetworkingV1().Ingresses(service.Namespace)
 	list := pager.New(func(ctx context.Context, opts metav1.ListOptions) (runtime.Object, error) {
 		return client.List(ctx, opts)
 	})
 	list.PageSize = pageSize
 	list.PageBufferSize = 0
+
 	err := list.EachListItem(ctx, metav1.ListOptions{}, func(o runtime.Object) error {
 		ingress := o.(*networkingv1.Ingress)
 		if !hasBackend(ingress, service.Name) {
@@ -99,6 +102,7 @@ func (e *externalNameController) deleteIngresses(ctx context.Context, service ty
 	if err != nil {
 		return fmt.Errorf("delete the Ingresses in %s that route to ExternalName Service %s: %w", service.Namespace, service.Name, err)
 	}
+
 	return nil
 }
 

@@ -35,6 +35,7 @@ func ingressTo(name string, services ...string) *networkingv1.Ingress {
 		}
 		rule.HTTP.Paths = append(rule.HTTP.Paths, networkingv1.HTTPIngressPath{Backend: backend(service)})
 	}
+
 	in.Spec.Rules = []networkingv1.IngressRule{{Host: "bare.example.com"}}
 	if len(rule.HTTP.Paths) > 0 {
 		in.Spec.Rules = append(in.Spec.Rules, rule)
@@ -110,26 +111,31 @@ func TestExternalNameController(t *testing.T) {
 					cancel()
 					done.Wait()
 				}()
+
 				synctest.Wait()
 				for _, o := range []*networkingv1.Ingress{ingressTo("both", "web", "db"), ingressTo("other", "web")} {
 					if _, err := client.NetworkingV1().Ingresses("shop").Create(ctx, o, metav1.CreateOptions{}); err != nil {
 						t.Fatal(err)
 					}
 				}
+
 				if _, err := client.CoreV1().Services("shop").Create(ctx, serviceOfType("db", corev1.ServiceTypeExternalName),
 					metav1.CreateOptions{}); err != nil {
 					t.Fatal(err)
 				}
+
 				<-time.After(2 * externalNameCheckDelay)
 				synctest.Wait()
 				left, err := client.NetworkingV1().Ingresses("shop").List(ctx, metav1.ListOptions{})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				var got []string
 				for _, in := range left.Items {
 					got = append(got, in.Name)
 				}
+
 				slices.Sort(got)
 				if !slices.Equal(got, want) {
 					t.Errorf("%s: Ingresses %v are left, want %v", names, got, want)

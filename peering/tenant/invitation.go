@@ -47,6 +47,7 @@ func (s *State) invitationStatus(now time.Time) *v1alpha1.InvitationStatus {
 	if len(data) == 0 {
 		return nil
 	}
+
 	out := &v1alpha1.InvitationStatus{
 		ID: data[v1alpha1.InvitationIDKey], State: v1alpha1.InvitationOpen, ExpirationTime: parseTime(data[v1alpha1.InvitationExpirationKey]),
 	}
@@ -63,6 +64,7 @@ func (s *State) invitationStatus(now time.Time) *v1alpha1.InvitationStatus {
 		out.State = v1alpha1.InvitationExpired
 		out.Message = "no cluster has redeemed the invitation in time"
 	}
+
 	return out
 }
 

@@ -55,6 +55,7 @@ func (a amounts) list() corev1.ResourceList {
 			out[name] = *resource.NewQuantity(n/1000, resource.DecimalSI)
 		}
 	}
+
 	return out
 }
 
@@ -102,12 +103,14 @@ func newLedger() *ledger {
 func (l *ledger) setNode(name string, node *corev1.Node) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	old, existed := l.nodes[name]
 	if node == nil {
 		delete(l.nodes, name)
 		l.changed = l.changed || existed
 		return
 	}
+
 	current := ledgerNode{
 		allocatable: amountsOf(node.Status.Allocatable), labels: node.Labels, features: node.Status.DeclaredFeatures,
 		schedulable: !node.Spec.Unschedulable && network.Ready(node), created: node.CreationTimestamp.Time,
@@ -117,6 +120,7 @@ func (l *ledger) setNode(name string, node *corev1.Node) {
 			current.taints = append(current.taints, t.Key+"="+t.Value)
 		}
 	}
+
 	sameCapabilities := existed && old.schedulable == current.schedulable && slices.Equal(old.features, current.features) &&
 		maps.Equal(old.allocatable, current.allocatable)
 	same := sameCapabilities && maps.Equal(old.labels, current.labels) && slices.Equal(old.taints, current.taints)
@@ -128,6 +132,7 @@ func (l *ledger) setNode(name string, node *corev1.Node) {
 func (l *ledger) setPod(uid types.UID, pod *corev1.Pod) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	old, existed := l.pods[uid]
 	if pod == nil || podstatus.IsTerminal(pod) {
 		l.reservations.removePod(uid)
@@ -138,6 +143,7 @@ func (l *ledger) setPod(uid types.UID, pod *corev1.Pod) {
 		}
 		return
 	}
+
 	current := ledgerPod{podOwner: ownerOf(pod), name: pod.Name, node: pod.Spec.NodeName, requests: podRequests(pod)}
 	l.reservations.observePod(pod, inPool(current.pool, current.requests))
 	if c, ok := unschedulableCondition(pod); !ok {
@@ -146,12 +152,14 @@ func (l *ledger) setPod(uid types.UID, pod *corev1.Pod) {
 		l.unschedulable[uid] = c.LastTransitionTime.Time
 		l.changed = true
 	}
+
 	if existed && old.podOwner == current.podOwner && old.node == current.node && maps.Equal(old.requests, current.requests) {
 		return
 	}
 	if existed {
 		l.addPodLocked(old, -1)
 	}
+
 	l.addPodLocked(current, 1)
 	l.pods[uid] = current
 }
@@ -178,6 +186,7 @@ func (l *ledger) addPodLocked(pod ledgerPod, factor int64) {
 	if byOwner[pod.podOwner] == nil {
 		byOwner[pod.podOwner] = amounts{}
 	}
+
 	byOwner[pod.podOwner].add(pod.requests, factor)
 	l.reservations.add(pod.namespace, inPool(pod.pool, pod.requests), factor)
 	if byOwner[pod.podOwner][corev1.ResourcePods] == 0 {

@@ -151,6 +151,7 @@ func TestLedger_IncrementalUpdates(t *testing.T) {
 	l.setPod("unknown", nil)
 	l.setNode("n3", peeringtest.Node("n3"))
 	l.setNode("n3", nil)
+
 	fresh := ledgerOf([]*corev1.Node{peeringtest.Node("n1"), peeringtest.Node("n2")}, resized, bound)
 	if diff := cmp.Diff(fresh.byNode, l.byNode) + cmp.Diff(fresh.pods, l.pods, cmp.AllowUnexported(ledgerPod{}, podOwner{})) +
 		cmp.Diff(fresh.reservations.requests, l.reservations.requests); diff != "" {
@@ -166,6 +167,7 @@ func TestLedger_Changed(t *testing.T) {
 	if !l.takeChanged() || l.takeChanged() {
 		t.Error("a change must be reported exactly once")
 	}
+
 	for name, row := range map[string]struct {
 		change func()
 		want   bool
@@ -267,12 +269,14 @@ func TestLedger_OffersCommonFeatures(t *testing.T) {
 		trimNode(node)
 		return node
 	}
+
 	cordoned := declaring("cordoned")
 	cordoned.Spec.Unschedulable = true
 	l := ledgerOf([]*corev1.Node{declaring("n1", "A", "B"), declaring("n2", "B", "C"), cordoned})
 	if diff := cmp.Diff([]string{"B"}, l.offer(&v1alpha1.Share{}, nil).features); diff != "" {
 		t.Errorf("features (-want +got):\n%s", diff)
 	}
+
 	l.takeChanged()
 	l.setNode("n2", declaring("n2"))
 	changed := l.takeChanged()
@@ -290,6 +294,7 @@ func TestLedger_FeaturesOfNodesInUse(t *testing.T) {
 	open.Status.DeclaredFeatures = []string{"A", "B"}
 	cordoned.Status.DeclaredFeatures = []string{"A"}
 	cordoned.Spec.Unschedulable = true
+
 	for name, tc := range map[string]struct {
 		nodes []*corev1.Node
 		pod   *corev1.Pod

@@ -44,6 +44,7 @@ func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *Stat
 			outdated = append(outdated, homeName)
 		}
 	}
+
 	var errs []error
 	for homeName := range state.cursors.update.newFirst(state.cursors.create.next(missing, namespaceBatch), outdated, namespaceBatch, updateBudget) {
 		err := t.chooseName(ctx, want, homeName)
@@ -59,6 +60,7 @@ func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *Stat
 		}
 		state.namespaces[homeName] = appliedNamespace{terms: terms, appliedAt: now}
 	}
+
 	ensured = slices.DeleteFunc(slices.Clone(homeNames), func(homeName string) bool {
 		_, ok := state.namespaces[homeName]
 		return !ok
@@ -74,6 +76,7 @@ func (t *Tenants) chooseName(ctx context.Context, want Tenant, homeName string) 
 	if want.names[homeName] != "" || !requested || !want.allowsUnsuffixed(name) {
 		return nil
 	}
+
 	_, err := t.Client.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
 	switch {
 	case err != nil && !apierrors.IsNotFound(err):
@@ -81,6 +84,7 @@ func (t *Tenants) chooseName(ctx context.Context, want Tenant, homeName string) 
 	case err == nil || slices.Contains(slices.Collect(maps.Values(want.names)), name):
 		name = want.namespaceName(homeName)
 	}
+
 	want.names[homeName] = name
 	return nil
 }
@@ -96,9 +100,11 @@ func (t *Tenants) ensureNamespace(ctx context.Context, want Tenant, homeName str
 	}); err != nil {
 		return err
 	}
+
 	if _, err := core.LimitRanges(name).Apply(ctx, objects.limitRange, opts); err != nil {
 		return fmt.Errorf("apply LimitRange %s/%s: %w", name, objectName, err)
 	}
+
 	for _, policy := range objects.policies {
 		if _, err := t.Client.NetworkingV1().NetworkPolicies(name).Apply(ctx, policy, opts); err != nil {
 			return fmt.Errorf("apply NetworkPolicy %s/%s: %w", name, *policy.Name, err)
@@ -116,6 +122,7 @@ func (t *Tenants) bindNamespaces(ctx context.Context, want Tenant, state *State,
 	if previous != nil {
 		published.Insert(previous.Namespaces...)
 	}
+
 	allReady = true
 	var existing []v1alpha1.TenantNamespace
 	var unbound, unchecked []string
@@ -126,10 +133,12 @@ func (t *Tenants) bindNamespaces(ctx context.Context, want Tenant, state *State,
 			allReady = allReady && !applied
 			continue
 		}
+
 		entry := v1alpha1.TenantNamespace{Name: homeName, RemoteName: ns.Name, UID: ns.UID}
 		if ns.DeletionTimestamp != nil && !state.bound[homeName] {
 			continue
 		}
+
 		existing = append(existing, entry)
 		switch {
 		case !applied || state.bound[homeName]:
@@ -139,6 +148,7 @@ func (t *Tenants) bindNamespaces(ctx context.Context, want Tenant, state *State,
 			unbound = append(unbound, homeName)
 		}
 	}
+
 	for _, homeName := range slices.Concat(state.cursors.bind.next(unbound, namespaceBatch),
 		state.cursors.rebind.next(unchecked, namespaceBatch)) {
 		bound, bindErr := t.bindNamespace(ctx, want, homeName)
@@ -146,6 +156,7 @@ func (t *Tenants) bindNamespaces(ctx context.Context, want Tenant, state *State,
 		allReady = allReady && bound
 		err = cmp.Or(err, bindErr)
 	}
+
 	usable = slices.DeleteFunc(existing, func(ns v1alpha1.TenantNamespace) bool { return !state.bound[ns.Name] && !published.Has(ns) })
 	slices.SortFunc(usable, func(a, b v1alpha1.TenantNamespace) int { return strings.Compare(a.Name, b.Name) })
 	return usable, allReady, err
@@ -175,6 +186,7 @@ func (t *Tenants) isNamespaceReady(ctx context.Context, namespace string) (bool,
 	} else if err != nil {
 		return false, fmt.Errorf("get ServiceAccount %s/default: %w", namespace, err)
 	}
+
 	quota, err := core.ResourceQuotas(namespace).Get(ctx, objectName, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return false, nil

@@ -28,6 +28,7 @@ func TestNodePolicies_Tokens(t *testing.T) {
 			Annotations: map[string]string{v1alpha1.AnnotationGateways: gateways},
 		}}
 	}
+
 	bare := namespace("")
 	bare.Annotations = nil
 	onNode := func(node string) user.DefaultInfo {
@@ -75,6 +76,7 @@ func TestNodePolicies_Label(t *testing.T) {
 	gate := map[string]string{v1alpha1.LabelGateway: ""}
 	more := maps.Clone(gate)
 	more["zone"] = "a"
+
 	kubelet := user.DefaultInfo{Groups: []string{"system:nodes", "system:authenticated"}}
 	for name, row := range map[string]struct {
 		before, after map[string]string
@@ -99,6 +101,7 @@ func TestNodePolicies_Label(t *testing.T) {
 			}
 		})
 	}
+
 	if got := validate(t, policies, policyRequest{username: "system:node:worker", user: kubelet, object: node(gate)}); got != "" {
 		t.Errorf("a node that has the label from the start cannot join: %q", got)
 	}
@@ -111,6 +114,7 @@ func TestNodePolicies_Status(t *testing.T) {
 		return map[string]any{"gateways": []any{map[string]any{"publicKey": key}}}
 	}
 	paths := []any{map[string]any{"slot": int64(0), "up": true}}
+
 	peering := func(status map[string]any) *unstructured.Unstructured {
 		out := &unstructured.Unstructured{Object: map[string]any{"metadata": map[string]any{"name": "west"}}}
 		out.SetGroupVersionKind(v1alpha1.GroupVersion.WithKind(v1alpha1.PeeringKind))
@@ -119,6 +123,7 @@ func TestNodePolicies_Status(t *testing.T) {
 		}
 		return out
 	}
+
 	before := map[string]any{"clusterID": "home", "tunnel": map[string]any{"local": key("ours")}}
 	for name, row := range map[string]struct {
 		before, after map[string]any
@@ -155,12 +160,14 @@ func TestNodePolicies_Leases(t *testing.T) {
 	policies := policiesIn(t, "node.yaml")
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{corev1.LabelMetadataName: corev1.NamespaceNodeLease}}}
 	virtual := map[string]string{v1alpha1.LabelPeer: "cloud"}
+
 	lease := func(labels map[string]string, holder string, second int64) *coordinationv1.Lease {
 		return &coordinationv1.Lease{
 			ObjectMeta: metav1.ObjectMeta{Name: "node", Namespace: corev1.NamespaceNodeLease, Labels: labels},
 			Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder, RenewTime: &metav1.MicroTime{Time: time.Unix(second, 0)}},
 		}
 	}
+
 	for name, row := range map[string]struct {
 		username    string
 		old, object *coordinationv1.Lease

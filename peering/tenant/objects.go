@@ -21,6 +21,7 @@ func objectCountLimits() corev1.ResourceList {
 	} {
 		out["count/"+name] = *resource.NewQuantity(limit, resource.DecimalSI)
 	}
+
 	return out
 }
 
@@ -42,6 +43,7 @@ func (c *Caches) storageLeft(t Tenant) func(namespace string) (left int64, bound
 	if !bounded {
 		return func(string) (int64, bool) { return 0, false }
 	}
+
 	free := milliBytes(share)
 	used := map[string]int64{}
 	for namespace := range c.NamespacesOf(t.consumer) {

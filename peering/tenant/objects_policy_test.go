@@ -24,6 +24,7 @@ func TestPolicies_Endpoints(t *testing.T) {
 			want.cidrs = cidrs
 		}
 	}
+
 	tunneled := tenantNamespace("shop", with("100.64.0.0/16", "fd42:1::/48"))
 	untunneled := tenantNamespace("shop", with())
 	for name, row := range map[string]struct {
@@ -52,21 +53,25 @@ func TestPolicies_Endpoints(t *testing.T) {
 			for _, a := range row.addresses {
 				slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{Addresses: []string{a}})
 			}
+
 			namespace := tunneled
 			if row.noTunnel {
 				namespace = untunneled
 			}
+
 			got := validate(t, policies, policyRequest{username: row.user, object: slice, namespace: namespace})
 			if (got == "") != row.want || (got != "" && !strings.Contains(got, "own cluster or to the Internet")) {
 				t.Errorf("got %q", got)
 			}
 		})
 	}
+
 	long := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "web-1", Namespace: "shop"},
 		AddressType: discoveryv1.AddressTypeIPv4}
 	for i := range 1000 { // the maximum size of an EndpointSlice
 		long.Endpoints = append(long.Endpoints, discoveryv1.Endpoint{Addresses: []string{fmt.Sprintf("100.64.%d.%d", i/250, i%250+1)}})
 	}
+
 	if got := validate(t, policies, policyRequest{username: userTenant, object: long, namespace: tunneled}); got != "" {
 		t.Errorf("a long slice: %s", got)
 	}
@@ -94,12 +99,14 @@ func TestPolicies_IngressAnnotations(t *testing.T) {
 					want.share.IngressClassName = class
 					want.share.IngressAnnotations = row.allowed
 				})
+
 			ingress := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop",
 				Annotations: map[string]string{}},
 				Spec: networkingv1.IngressSpec{IngressClassName: ptr.To(class)}}
 			for _, a := range row.has {
 				ingress.Annotations[a] = "anything"
 			}
+
 			got := validate(t, policies, policyRequest{username: userTenant, object: ingress, namespace: namespace})
 			if (got == "") != row.want || (got != "" && !strings.Contains(got, "have annotations among")) {
 				t.Errorf("got %q", got)
@@ -119,6 +126,7 @@ func TestPolicies_Finalizers(t *testing.T) {
 	if got := validate(t, policies, policyRequest{username: userTenant, object: pvc, namespace: namespace}); got != "" {
 		t.Errorf("a PVC with its usual finalizer: %s", got)
 	}
+
 	for name, row := range map[string]struct {
 		user        string
 		object, old *corev1.ConfigMap
@@ -175,6 +183,7 @@ func TestPolicies_IngressEndpoints(t *testing.T) {
 				want.share.IngressClassName = row.class
 				want.share.EndpointCIDRs = row.cidrs
 			})
+
 			slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "web-1", Namespace: "shop"},
 				AddressType: discoveryv1.AddressTypeIPv4,
 				Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{row.address}}}}
@@ -223,6 +232,7 @@ func TestPolicies_Data(t *testing.T) {
 	plain := metav1.ObjectMeta{Name: v1alpha1.RequestsConfigMap, Namespace: "shop"}
 	labelled := *plain.DeepCopy()
 	labelled.Labels = map[string]string{v1alpha1.LabelTenant: "id-1"}
+
 	configMap := func(meta metav1.ObjectMeta, keys int) metav1.Object {
 		cm := &corev1.ConfigMap{ObjectMeta: meta, Data: map[string]string{}}
 		for i := range keys {
@@ -230,6 +240,7 @@ func TestPolicies_Data(t *testing.T) {
 		}
 		return cm
 	}
+
 	token := &corev1.Secret{ObjectMeta: plain, Type: corev1.SecretTypeServiceAccountToken}
 	for name, row := range map[string]struct {
 		request policyRequest

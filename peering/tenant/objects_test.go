@@ -25,6 +25,7 @@ func TestQuota_Objects(t *testing.T) {
 			t.Errorf("%s: %s (%t)", name, limit.String(), bounded)
 		}
 	}
+
 	pods := hard["count/pods"]
 	secrets := hard["count/secrets"]
 	if secrets.Value() < pods.Value()+5_000 {
@@ -47,6 +48,7 @@ func TestStorageLeft(t *testing.T) {
 				Status:     corev1.ResourceQuotaStatus{Used: corev1.ResourceList{requestsStorage: resource.MustParse(row.used)}},
 			})
 	}
+
 	caches := runningCaches(t, informertest.NewClientset(objects...), func() {})
 	<-caches.quotas.Synced()
 	for share, want := range map[string]map[string]string{
@@ -59,6 +61,7 @@ func TestStorageLeft(t *testing.T) {
 			if share != "" {
 				tenant.share.Resources = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse(share)}
 			}
+
 			got := map[string]string{}
 			left := caches.storageLeft(tenant)
 			for _, namespace := range []string{"shop", "blog", "new"} {
@@ -67,6 +70,7 @@ func TestStorageLeft(t *testing.T) {
 					got[namespace] = q.String()
 				}
 			}
+
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("storage (-want +got):\n%s", diff)
 			}

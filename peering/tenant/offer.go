@@ -32,6 +32,7 @@ func newOffer(share *v1alpha1.Share, s survey, exhausted map[string]bool) offer 
 	for _, p := range s.pools {
 		scheduled.add(p.scheduled, 1)
 	}
+
 	for _, p := range s.pools {
 		p.labels = poolLabels(share, p, s.labels)
 		// share.resources limits the sum, so a pool offers only what the others leave of it.
@@ -40,6 +41,7 @@ func newOffer(share *v1alpha1.Share, s survey, exhausted map[string]bool) offer 
 			poolSurvey: p, total: applyLimits(poolTotal(share, p), p.scheduled, limits), exhausted: exhausted[p.Name],
 		})
 	}
+
 	o.total = sumOfPools(share, o.pools)
 	for name := range s.resources { // a toleration could reach any node
 		if _, offered := o.total[name]; !offered {
@@ -68,6 +70,7 @@ func poolTotal(share *v1alpha1.Share, p poolSurvey) amounts {
 	for _, node := range p.nodes {
 		total.add(node.available, 1)
 	}
+
 	switch {
 	case p.Grows != nil:
 		total = amountsOf(p.Grows.UpTo)
@@ -78,6 +81,7 @@ func poolTotal(share *v1alpha1.Share, p poolSurvey) amounts {
 			total[name] = n / 100 * int64(cmp.Or(share.Percent, 100))
 		}
 	}
+
 	if p.Name != "" { // pods that predate the pools may use resources that the first pool does not have
 		for name := range p.scheduled {
 			if _, offered := total[name]; !offered && p.scheduled[name] > 0 {
@@ -115,6 +119,7 @@ func applyLimits(total, scheduled, limits amounts) amounts {
 		}
 		out[name] = max(n, scheduled[name])
 	}
+
 	return out
 }
 
@@ -144,5 +149,6 @@ func namespaceQuotas(o offer, namespaces map[string]bool) map[string]amounts {
 		maps.Copy(hard, o.withheld)
 		out[namespace] = hard
 	}
+
 	return out
 }

@@ -41,6 +41,7 @@ func policiesIn(t *testing.T, file string) []*admissionregistrationv1.Validating
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out []*admissionregistrationv1.ValidatingAdmissionPolicy
 	bound := map[string]bool{}
 	for part := range strings.SplitSeq(string(text), "\n---\n") {
@@ -58,6 +59,7 @@ func policiesIn(t *testing.T, file string) []*admissionregistrationv1.Validating
 			t.Fatal(err)
 		}
 	}
+
 	for _, p := range out {
 		if !bound[p.Name] || p.Spec.FailurePolicy == nil || *p.Spec.FailurePolicy != admissionregistrationv1.Fail {
 			t.Errorf("policy %s has no Deny binding, or its failurePolicy is not Fail", p.Name)
@@ -99,22 +101,26 @@ func (a policyRequest) attributes(t *testing.T) (admission.Attributes, schema.Gr
 	case a.old != nil:
 		operation = admission.Update
 	}
+
 	kinds, _, err := scheme.Scheme.ObjectKinds(object.(runtime.Object))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	resource, _ := meta.UnsafeGuessKindToResource(kinds[0])
 	subresource := a.subresource
 	if _, token := object.(*authenticationv1.TokenRequest); token {
 		resource = corev1.SchemeGroupVersion.WithResource("serviceaccounts")
 		subresource = "token"
 	}
+
 	plain := func(o metav1.Object) runtime.Object {
 		if o == nil {
 			return nil
 		}
 		return o.(runtime.Object)
 	}
+
 	userInfo := a.user
 	userInfo.Name = a.username
 	return admission.NewAttributesRecord(plain(a.object), plain(a.old), kinds[0], object.GetNamespace(),
@@ -132,6 +138,7 @@ func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy,
 	if sub := attr.GetSubresource(); sub != "" {
 		name += "/" + sub
 	}
+
 	selector := labels.Everything()
 	if s := p.Spec.MatchConstraints.NamespaceSelector; s != nil {
 		var err error
@@ -139,6 +146,7 @@ func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy,
 			t.Fatal(err)
 		}
 	}
+
 	if s := p.Spec.MatchConstraints.ObjectSelector; s != nil {
 		selector, err := metav1.LabelSelectorAsSelector(s)
 		if err != nil {
@@ -150,6 +158,7 @@ func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy,
 			return false
 		}
 	}
+
 	return slices.Contains(rule.APIGroups, resource.Group) && slices.Contains(rule.Resources, name) &&
 		(namespace == nil || selector.Matches(labels.Set(namespace.Labels))) &&
 		slices.Contains(rule.Operations, admissionregistrationv1.OperationType(attr.GetOperation()))
@@ -163,16 +172,19 @@ func validate(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmiss
 	versioned := &admission.VersionedAttributes{Attributes: attr, VersionedObject: admission.NewLazyObject(attr.GetObject()),
 		VersionedOldObject: admission.NewLazyObject(attr.GetOldObject()), VersionedKind: kind}
 	request := cel.CreateAdmissionRequest(attr, metav1.GroupVersionResource(attr.GetResource()), metav1.GroupVersionKind(kind))
+
 	// the chart needs 1.31, and an API server compiles new policies with the previous version's CEL environment
 	oldest := version.MajorMinor(1, 30)
 	for _, p := range policies {
 		if !matches(t, p, attr, a.namespace) {
 			continue
 		}
+
 		compiler, err := cel.NewCompositedCompiler(environment.MustBaseEnvSet(oldest))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		declarations := cel.OptionalVariableDeclarations{HasAuthorizer: true, HasParams: p.Spec.ParamKind != nil}
 		var param runtime.Object
 		eval := func(result *celtypes.Type, text string, namespace *corev1.Namespace) any {
@@ -192,10 +204,12 @@ func validate(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmiss
 		}) {
 			continue
 		}
+
 		for _, v := range p.Spec.Variables {
 			compiler.CompileAndStoreVariable(celExpression{v.Name, v.Expression,
 				[]*celtypes.Type{celtypes.AnyType, celtypes.DynType}}, declarations, environment.NewExpressions)
 		}
+
 		for _, param = range a.params(t, p) {
 			for _, v := range p.Spec.Validations {
 				if eval(celtypes.BoolType, v.Expression, a.namespace) == true {
@@ -208,6 +222,7 @@ func validate(t *testing.T, policies []*admissionregistrationv1.ValidatingAdmiss
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -217,6 +232,7 @@ func (a policyRequest) params(t *testing.T, p *admissionregistrationv1.Validatin
 	if p.Spec.ParamKind == nil {
 		return []runtime.Object{nil}
 	}
+
 	for _, o := range a.existing {
 		kinds, _, err := scheme.Scheme.ObjectKinds(o)
 		if err != nil {
@@ -226,6 +242,7 @@ func (a policyRequest) params(t *testing.T, p *admissionregistrationv1.Validatin
 			out = append(out, o)
 		}
 	}
+
 	return out
 }
 
@@ -347,6 +364,7 @@ func TestPolicies_NetworkPolicies(t *testing.T) {
 	networkPolicy := func(labels map[string]string) metav1.Object {
 		return &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: "spillway", Namespace: "shop", Labels: labels}}
 	}
+
 	provider := networkPolicy(map[string]string{v1alpha1.LabelTenant: "id-1"})
 	own := networkPolicy(nil)
 	for name, row := range map[string]struct {
@@ -380,6 +398,7 @@ func TestPolicies_Tokens(t *testing.T) {
 	applied := Tenant{Peering: "home", consumer: "id-1", audiences: "https://kubernetes.default.svc other"}.identity().namespace
 	namespace.Labels = applied.Labels
 	namespace.Annotations = applied.Annotations
+
 	for name, row := range map[string]struct {
 		user      string
 		seconds   int64 // 0 leaves it unset
@@ -434,9 +453,11 @@ func TestPolicies_IngressHosts(t *testing.T) {
 			for _, host := range row.hosts {
 				ingress.Spec.Rules = append(ingress.Spec.Rules, networkingv1.IngressRule{Host: host})
 			}
+
 			if row.hosts == nil {
 				ingress.Spec.DefaultBackend = &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web"}}
 			}
+
 			got := validate(t, policies, policyRequest{username: userTenant, object: ingress, namespace: namespace})
 			if (got == "") != row.want || (got != "" && !strings.Contains(got, "only use the hosts *.shop.example.com, shop.example.com")) {
 				t.Errorf("got %q", got)

@@ -30,10 +30,12 @@ func poolsOf(share *v1alpha1.Share) []pool {
 	if len(share.Pools) == 0 {
 		return []pool{{}}
 	}
+
 	invalid := map[string]string{}
 	for _, err := range v1alpha1.ValidatePools(share.Pools) {
 		invalid[err.Pool] = err.Error()
 	}
+
 	pools := make([]pool, len(share.Pools))
 	for i, shared := range share.Pools {
 		p := pool{SharedPool: shared, invalid: invalid[shared.Name]}
@@ -43,12 +45,14 @@ func poolsOf(share *v1alpha1.Share) []pool {
 					Message: "nodeSelector and share.nodeSelector have different values for " + key + ": remove one of them"}.Error()
 			}
 		}
+
 		p.Grows = nil
 		if p.invalid == "" && shared.Grows != nil {
 			p.Grows = growthWithDefaults(shared.Grows)
 		}
 		pools[i] = p
 	}
+
 	return pools
 }
 
@@ -63,6 +67,7 @@ func growthWithDefaults(g *v1alpha1.PoolGrowth) *v1alpha1.PoolGrowth {
 			upTo[name] = n
 		}
 	}
+
 	for name, limit := range upTo {
 		if size, listed := nodeSize[name]; !listed || size > limit {
 			nodeSize[name] = limit
@@ -96,6 +101,7 @@ func (t Tenant) poolsAnnotation() string {
 	if len(t.share.Pools) == 0 {
 		return ""
 	}
+
 	var lines []string
 	for _, p := range poolsOf(&t.share) {
 		line := p.Name

@@ -39,6 +39,7 @@ func poolTwin(name string) *corev1.Pod {
 		env.Terms.Nodes = status.NodeSelector
 		env.Pool = translate.Pool{Name: name, Taints: status.Taints, Grows: p.Grows != nil}
 	}
+
 	local := compliantPod(func(s *corev1.PodSpec) { *s = corev1.PodSpec{NodeName: "cloud", Containers: s.Containers} })
 	local.OwnerReferences = []metav1.OwnerReference{{APIVersion: "batch/v1", Kind: "Job", Name: "train", Controller: new(true)}}
 	local.Annotations = map[string]string{

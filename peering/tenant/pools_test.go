@@ -94,12 +94,14 @@ func TestOffer_Pools(t *testing.T) {
 			if row.change != nil {
 				row.change(row.share)
 			}
+
 			s := ledgerOf(row.nodes, row.pods...).survey(row.share, map[string]bool{"shop": true})
 			o := newOffer(row.share, s, map[string]bool{row.share.Pools[0].Name: row.exhausted})
 			got := ""
 			for _, p := range o.pools {
 				got += formatAmounts(p.total)["cpu"] + " "
 			}
+
 			got += "= " + formatAmounts(o.total)["cpu"]
 			if got != row.want {
 				t.Errorf("got %s, want %s", got, row.want)
@@ -113,6 +115,7 @@ func TestOffer_GrowingPoolAtZero(t *testing.T) {
 	arm.NodeSelector[corev1.LabelArchStable] = "arm64"
 	system := peeringtest.Node("system", labelled(corev1.LabelTopologyRegion, "eu"))
 	p := ledgerOf([]*corev1.Node{system}).offer(shareOf(arm), nil).pools[0]
+
 	diff := cmp.Diff(map[string]string{"cpu": "64", "memory": "64Gi", "pods": "640", "ephemeral-storage": "100Ti"}, formatAmounts(p.total))
 	diff += cmp.Diff(map[string]string{"cpu": "10", "memory": "10Gi", "pods": "640", "ephemeral-storage": "100Ti"},
 		formatAmounts(amountsOf(p.capacity().LargestNode)))
@@ -254,6 +257,7 @@ func TestGroupNodes_ManyKinds(t *testing.T) {
 		free = append(free, amounts{"cpu": i * 4})
 		sum = sum + i*4
 	}
+
 	groups := groupNodes(free)
 	var promised int32
 	for _, g := range groups {
@@ -263,11 +267,13 @@ func TestGroupNodes_ManyKinds(t *testing.T) {
 				exist++
 			}
 		}
+
 		promised += g.Count
 		if promised > exist {
 			t.Errorf("%d nodes with %s CPUs are promised, but %d exist", promised, g.Free.Cpu(), exist)
 		}
 	}
+
 	largest, total := summarizeGaps(groups)
 	if got := formatGroups(groups); len(groups) > v1alpha1.MaxFreeNodes || int(promised) != len(free) ||
 		!strings.HasPrefix(got, "1x96 1x48 ") || largest[testGPU] != 4000 || total["cpu"] < sum*7/10 {

@@ -49,10 +49,12 @@ func (t *Tenants) lookUpClasses(ctx context.Context, share *v1alpha1.Share) (pri
 			standard: cmp.Or(standard.Name, requested.Name), scaleUp: requested.Name, priority: t.priorityOf(ctx, &standard),
 		}, err
 	}
+
 	classes := priorityClasses{standard: requested.Name, priority: t.priorityOf(ctx, &requested)}
 	if !slices.ContainsFunc(share.Pools, func(p v1alpha1.SharedPool) bool { return p.Grows != nil }) {
 		return classes, nil
 	}
+
 	class, err := t.Client.SchedulingV1().PriorityClasses().Get(ctx, v1alpha1.ScaleUpPriorityClass, metav1.GetOptions{})
 	switch {
 	case err == nil && class.Value >= scaleUpPriority && class.Value < 0:
@@ -64,6 +66,7 @@ func (t *Tenants) lookUpClasses(ctx context.Context, share *v1alpha1.Share) (pri
 	default:
 		return classes, fmt.Errorf("get PriorityClass %s: %w", v1alpha1.ScaleUpPriorityClass, err)
 	}
+
 	return classes, nil
 }
 
@@ -95,6 +98,7 @@ func (t *Tenants) priorityClass(ctx context.Context, requested string) (none sch
 	case apierrors.IsNotFound(err):
 		return none, fmt.Errorf("PriorityClass %s does not exist: create it, or name another one in share.priorityClassName", name)
 	}
+
 	return none, fmt.Errorf("get PriorityClass %s: %w", name, err)
 }
 

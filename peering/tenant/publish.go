@@ -75,10 +75,12 @@ func (s *State) updateExhaustion(pools []poolSurvey, status *v1alpha1.PeeringSta
 				state.exhaustion.until = until.Time
 			}
 		}
+
 		s.requeueAfter = Soonest(s.requeueAfter, state.exhaustion.update(p, now))
 		states[p.Name] = state
 		exhausted[p.Name] = !state.exhaustion.until.IsZero()
 	}
+
 	s.pools = states
 	return exhausted
 }
@@ -102,6 +104,7 @@ func (s *poolState) publish(p *poolOffer, published v1alpha1.PoolStatus, used am
 		exact.ExhaustedUntil = &metav1.Time{Time: s.exhaustion.until}
 		exact.ExhaustedBy = published.Capacity.ExhaustedBy
 	}
+
 	offered := amountsOf(published.Offer)
 	capacity := &published.Capacity
 	p.total = s.offer.filter(offered, p.total, used, now)

@@ -61,16 +61,19 @@ func TestEnsure_AddingPools(t *testing.T) {
 		if status.Capacity == nil || status.Capacity.Nodes != 1 || status.Pools != nil || !isSole() {
 			t.Fatalf("without pools: capacity %v, pools %v, sole %t", status.Capacity, status.Pools, isSole())
 		}
+
 		invalid := growingPool("wrong")
 		invalid.Grows.NodeSize = peeringtest.List("1", "1Ti")
 		p.add(poolNode("n1", "gpu", tainted(corev1.TaintEffectNoSchedule)), deviceClass("a", 1))
 		p.peering.Spec.Share = shareOf(growingPool("web"), fixedPool("gpu", "special"), invalid)
 		p.peering.Generation++
 		p.settle()
+
 		var got []string
 		for _, pool := range status.Pools {
 			got = append(got, fmt.Sprint(pool.Name, " ", pool.Offer.Cpu(), " ", pool.PriorityClassName, " ", pool.NodeSelector, pool.Taints))
 		}
+
 		first := status.Pools[0]
 		terms := status.Tenant.Terms
 		if diff := cmp.Diff([]string{
@@ -82,6 +85,7 @@ func TestEnsure_AddingPools(t *testing.T) {
 		); diff != "" {
 			t.Errorf("pools, and what older consumers see (-want +got):\n%s", diff)
 		}
+
 		hard := p.stored("resourcequotas", namespace, objectName).(*corev1.ResourceQuota).Spec.Hard
 		gpus, limited := hard["requests."+testGPU]
 		if cpu := hard[corev1.ResourceRequestsCPU]; cpu.String() != "74" || !limited || !gpus.IsZero() ||
@@ -92,6 +96,7 @@ func TestEnsure_AddingPools(t *testing.T) {
 			!strings.Contains(w[0].Message, "pool wrong: grows.nodeSize") {
 			t.Errorf("warnings %v", w)
 		}
+
 		large := poolPod("large", "gpu", "", "11")
 		large.Namespace = namespace
 		if refusal := p.tenants.Caches.Admit(large, true, p.now); !strings.HasPrefix(refusal, "exceeded quota: spillway, pool: gpu,") {
@@ -110,6 +115,7 @@ func TestEnsure_PodsInAGrowingPoolCauseNoWrites(t *testing.T) {
 			p.reconcileAt(p.now.Add(maxCapacityAge))
 			p.reconcileAt(p.now.Add(maxCapacityAge))
 		}
+
 		if p.statusWrites > 0 {
 			t.Errorf("%d status writes, want none", p.statusWrites)
 		}
@@ -127,6 +133,7 @@ func TestEnsure_CapacityIsPublishedRarely(t *testing.T) {
 					free, scheduled, writes)
 			}
 		}
+
 		for i := range 70 {
 			if i == 60 {
 				expect("a small pod each second", "1x1k", 0, 0)
@@ -134,6 +141,7 @@ func TestEnsure_CapacityIsPublishedRarely(t *testing.T) {
 			p.add(poolPod(fmt.Sprint("p", i), "", "node", "1"))
 			p.check(p.reconcile())
 		}
+
 		expect("for more than a minute", "1x939", 61, 1)
 		p.reconcileAt(p.now.Add(p.tenants.Made["home"].RequeueAfter()))
 		expect("it has settled", "1x930", 70, 2)
@@ -184,6 +192,7 @@ func TestEnsure_Exhaustion(t *testing.T) {
 					state.RequeueAfter(), by, requeueAfter)
 			}
 		}
+
 		gated := unschedulable(poolPod("gated", "web", "", "1"), start.Add(-time.Minute))
 		gated.Status.Conditions[0].Reason = corev1.PodReasonSchedulingGated
 		p.add(gated, unschedulable(poolPod("too-large", "web", "", "11"), start.Add(-time.Minute)),
@@ -247,6 +256,7 @@ func TestEnsure_ScaleUpClass(t *testing.T) {
 				t.Errorf("%s: classes %q and %q, warnings %v", what, pools[0].PriorityClassName, pools[1].PriorityClassName, warnings)
 			}
 		}
+
 		p.settle()
 		expect("the class is missing", v1alpha1.TenantPriorityClass, "create spillway-tenant-scale-up with value -10")
 		p.add(priorityClassWith(v1alpha1.ScaleUpPriorityClass, -10))

@@ -75,6 +75,7 @@ func stableQuota(current, exact, total, used amounts) amounts {
 			out[name] = min(offered, want+offered/20/1000*1000)
 		}
 	}
+
 	return out
 }
 
@@ -84,6 +85,7 @@ func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o
 	for _, homeName := range homeNames {
 		names[want.namespaceName(homeName)] = true
 	}
+
 	limits := namespaceQuotas(o, names)
 	storage := t.Caches.storageLeft(want)
 	var missing, outdated []string
@@ -95,10 +97,12 @@ func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o
 		if left, bounded := storage(namespace); bounded {
 			hard[corev1.ResourceStorage] = left
 		}
+
 		t.Caches.recounts.mark(namespace, hard)
 		if state.forbidsBudgets(want, namespace) {
 			hard[countBudgets] = 0
 		}
+
 		limits[namespace] = hard
 		if applied && maps.Equal(current, hard) {
 			continue
@@ -109,6 +113,7 @@ func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o
 			missing = append(missing, namespace)
 		}
 	}
+
 	var errs []error
 	opts := metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
 	for namespace := range state.cursors.quotas.newFirst(state.cursors.newQuotas.next(missing, quotaBatch), outdated, quotaBatch, updateBudget) {

@@ -55,6 +55,7 @@ func readinessGateState(pod *corev1.Pod) (annotations map[string]string, conditi
 		}
 		return map[string]string{v1alpha1.AnnotationReadyAtHome: strconv.FormatBool(pod.Annotations[v1alpha1.AnnotationReadyAtHome] == "true")}, conditions
 	}
+
 	return nil, nil
 }
 
@@ -64,10 +65,12 @@ func (r *readinessController) observe(pod *corev1.Pod) {
 	if !gated {
 		return
 	}
+
 	want := corev1.ConditionFalse
 	if reported == "true" {
 		want = corev1.ConditionTrue
 	}
+
 	if !slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == v1alpha1.ConditionReadyAtHome && c.Status == want
 	}) {
@@ -87,6 +90,7 @@ func (r *readinessController) markNodeDeleted(pod *corev1.Pod) {
 func (r *readinessController) run(ctx context.Context) {
 	stop := context.AfterFunc(ctx, r.queue.ShutDown)
 	defer stop()
+
 	for {
 		pod, quit := r.queue.Get()
 		if quit {
@@ -110,6 +114,7 @@ func (r *readinessController) patchCondition(ctx context.Context, pod readinessU
 	if err != nil {
 		return err
 	}
+
 	_, err = r.client.CoreV1().Pods(pod.namespace).Patch(ctx, pod.name, types.StrategicMergePatchType, patch,
 		metav1.PatchOptions{FieldManager: providerFieldManager}, "status")
 	return err

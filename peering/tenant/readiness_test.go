@@ -19,6 +19,7 @@ func TestReadiness(t *testing.T) {
 			Annotations: map[string]string{v1alpha1.AnnotationReadyAtHome: "false", "other": "x"}},
 		Spec: corev1.PodSpec{ReadinessGates: []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}},
 	}
+
 	plain := gated.DeepCopy()
 	plain.Name = "plain"
 	plain.UID = "2"
@@ -35,11 +36,13 @@ func TestReadiness(t *testing.T) {
 		cancel()
 		<-done
 	}()
+
 	observe := func(pod *corev1.Pod) {
 		pod = pod.DeepCopy()
 		trimPod(pod)
 		r.observe(pod)
 	}
+
 	expectStatus := func(want corev1.ConditionStatus) {
 		t.Helper()
 		for deadline := time.After(10 * time.Second); ; {
@@ -51,6 +54,7 @@ func TestReadiness(t *testing.T) {
 				gated = pod
 				return
 			}
+
 			select {
 			case <-time.After(5 * time.Millisecond):
 			case <-deadline:
@@ -58,6 +62,7 @@ func TestReadiness(t *testing.T) {
 			}
 		}
 	}
+
 	observe(plain)
 	observe(gated)
 	expectStatus(corev1.ConditionFalse)
@@ -69,6 +74,7 @@ func TestReadiness(t *testing.T) {
 	if n := r.queue.Len(); n != 0 {
 		t.Errorf("%d pods are written again", n)
 	}
+
 	left, err := client.CoreV1().Pods("shop-1").Get(t.Context(), "plain", metav1.GetOptions{})
 	if err != nil || len(left.Status.Conditions) > 0 {
 		t.Errorf("a pod without the gate: %v %v", left.Status.Conditions, err)

@@ -45,6 +45,7 @@ func newFakeProvider(t *testing.T, namespaces int) *fakeProvider {
 	for i := range namespaces {
 		requests.Data[fmt.Sprint("n", i)] = ""
 	}
+
 	p.client = informertest.NewClientset(requests, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node"}, Status: corev1.NodeStatus{
 		Allocatable: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourcePods: resource.MustParse("1000")},
 		Conditions:  []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
@@ -53,6 +54,7 @@ func newFakeProvider(t *testing.T, namespaces int) *fakeProvider {
 		"resourcequotas": &corev1.ResourceQuota{}} {
 		p.client.PrependReactor("get", kind, func(ktesting.Action) (bool, runtime.Object, error) { return true, complete, nil })
 	}
+
 	p.tenants = &Tenants{Client: p.client, Made: map[string]*State{}, Caches: runningCaches(t, p.client, func() {}), audiences: "api"}
 	return p
 }
@@ -130,14 +132,17 @@ func TestEnsure_PodsOfTheProviderCauseNoWrites(t *testing.T) {
 					p.statusWrites, quotas, cpu, statusWrites, quotaWrites)
 			}
 		}
+
 		for i := range 15 {
 			p.startPod(fmt.Sprint("own", i), "default", "1")
 			p.check(p.reconcile())
 		}
+
 		expect("a pod each second", "1k", 0, 0)
 		if refusal := p.tenants.Caches.Admit(pod("large", p.want.namespaceName("n0"), "", "990", "0"), true, p.now); refusal == "" {
 			t.Error("the webhook does not enforce the exact share")
 		}
+
 		p.now = p.now.Add(p.tenants.Made["home"].RequeueAfter() - time.Second)
 		p.check(p.reconcile())
 		expect("the offer has settled", "985", 1, 0)
@@ -165,13 +170,16 @@ func TestEnsure_Batches(t *testing.T) {
 				t.Errorf("%s: %d namespaces applied and %d listed, want %d and %d", what, got, open, applied, listed)
 			}
 		}
+
 		expect("the first reconcile", namespaceBatch, 0)
 		p.settle()
 		expect("nothing has changed", 0, namespaces)
 		p.now = p.now.Add(resyncInterval)
+
 		for range namespaces {
 			expect("resync", 1, namespaces)
 		}
+
 		expect("after the resync", 0, namespaces)
 		clear(p.tenants.Made)
 		p.changeRequests(func(cm *corev1.ConfigMap) { cm.Data["z"] = "" })
@@ -221,11 +229,13 @@ func TestEnsure_Budgets(t *testing.T) {
 					p.peering.Spec.Share.Pools = []v1alpha1.SharedPool{{Name: "a", NodeSelector: map[string]string{"pool": "a"},
 						Grows: &v1alpha1.PoolGrowth{UpTo: size, NodeSize: size}}}
 				}
+
 				budget := &policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Name: "web"},
 					Spec: policyv1.PodDisruptionBudgetSpec{Selector: &metav1.LabelSelector{}}}
 				if row.limited {
 					budget = translate.Budget(budget, 1, translate.Env{RemoteNamespace: namespace})
 				}
+
 				p.check(p.client.PolicyV1().PodDisruptionBudgets(namespace).Create(t.Context(), budget, metav1.CreateOptions{}))
 				p.startPod("web", namespace, "1")
 				p.updateNode(func(n *corev1.Node) { n.Spec.Unschedulable = row.cordoned })
@@ -235,12 +245,14 @@ func TestEnsure_Budgets(t *testing.T) {
 				p.check(p.client.CoreV1().ResourceQuotas(namespace).UpdateStatus(t.Context(), quota, metav1.UpdateOptions{}))
 				p.check(p.reconcile())
 				p.check(p.reconcile())
+
 				var selectors []string
 				for _, a := range p.client.Actions() {
 					if a.Matches("delete-collection", "poddisruptionbudgets") {
 						selectors = append(selectors, a.(ktesting.DeleteCollectionAction).GetListRestrictions().Labels.String())
 					}
 				}
+
 				if limit := quota.Spec.Hard[countBudgets]; limit.IsZero() == row.allowed ||
 					slices.Equal(selectors, []string{""}) == row.allowed {
 					t.Errorf("the quota allows %s, and deletions had the selectors %q", limit.String(), selectors)
@@ -285,6 +297,7 @@ func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 			cm.Data = map[string]string{"other": ""}
 			cm.Annotations = map[string]string{v1alpha1.AnnotationReleased: "uid-0"}
 		})
+
 		unavailable := true
 		p.client.PrependReactor("list", "persistentvolumeclaims", func(ktesting.Action) (bool, runtime.Object, error) {
 			return unavailable, nil, errors.New("unavailable")
@@ -292,11 +305,13 @@ func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 		if _, err := p.reconcile(); err == nil {
 			t.Error("no error although the PVCs cannot be listed")
 		}
+
 		unavailable = false
 		p.peering.Spec.Share.PodSecurity = v1alpha1.PodSecurityRestricted
 		p.settle()
 		p.now = p.now.Add(time.Hour)
 		p.settle()
+
 		labels := p.stored("namespaces", "", name).(*corev1.Namespace).Labels
 		if kept := p.tenants.Made["home"].Kept; !slices.Equal(kept, []string{name}) || labels[v1alpha1.LabelSole] != "" ||
 			labels[labelPodSecurity] != "restricted" {
@@ -305,6 +320,7 @@ func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 		if got := p.peering.Status.Tenant.Warnings; len(got) != 1 || got[0].Reason != v1alpha1.ReasonNamespacesRetained {
 			t.Errorf("status.tenant.warnings = %v, want %s", got, v1alpha1.ReasonNamespacesRetained)
 		}
+
 		p.tenants.Caches.recounts.observe(name, 1, 0, p.now)
 		for gone := false; !gone; {
 			var err error
@@ -312,6 +328,7 @@ func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 			p.check(nil, err)
 			synctest.Wait()
 		}
+
 		if c := p.tenants.Caches; len(c.offered)+len(c.recounts.since)+len(c.deleted) > 0 {
 			t.Errorf("left after un-peering: %v, %v, %v", c.offered, c.recounts.since, c.deleted)
 		}
@@ -331,6 +348,7 @@ func TestEnsure_TokenRenewal(t *testing.T) {
 				t.Errorf("%s: %s with annotation %q, want %s", what, got, annotation, want)
 			}
 		}
+
 		expect("a new tenant", "Credential")
 		p.peering.Status.Tenant = &v1alpha1.Tenant{}
 		expect("a tenant that predates the setting", "Any")

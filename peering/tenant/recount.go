@@ -30,10 +30,12 @@ type recounts struct {
 func (r *recounts) observe(namespace string, counted, actual int64, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.since == nil {
 		r.since = map[string]time.Time{}
 		r.requested = map[string]int64{}
 	}
+
 	since, overcounted := r.since[namespace]
 	switch {
 	case counted <= actual:
@@ -45,6 +47,7 @@ func (r *recounts) observe(namespace string, counted, actual int64, now time.Tim
 		r.requested[namespace]++
 		return true
 	}
+
 	return false
 }
 
@@ -70,6 +73,7 @@ func (c *Caches) NeedsQuotaRecount(now time.Time) bool {
 	if !c.Synced() {
 		return false
 	}
+
 	found := false
 	pods := c.ledger.podCounts()
 	for _, quota := range c.quotas.List() {

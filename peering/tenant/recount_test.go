@@ -16,9 +16,11 @@ func TestRecounts(t *testing.T) {
 		r.mark("shop", hard)
 		return hard[corev1.ResourceQuotas]
 	}
+
 	if got := limit(); got != 0 {
 		t.Errorf("the limits of an accurate quota changed: %d", got)
 	}
+
 	var before int64
 	for i, row := range []struct {
 		after           time.Duration

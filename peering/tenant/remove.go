@@ -35,17 +35,20 @@ func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, sta
 		delete(state.pvcsFound, released[homeName])
 		delete(released, homeName)
 	}
+
 	var due []string
 	for homeName, name := range released {
 		if now.Sub(state.pvcsFound[name]) >= recheckInterval {
 			due = append(due, homeName)
 		}
 	}
+
 	for _, homeName := range state.cursors.released.next(due, namespaceBatch) {
 		ns, ok := t.Caches.Namespaces.Get("", released[homeName])
 		if !ok {
 			continue
 		}
+
 		if hasPVCs, listErr := t.hasPVCs(ctx, ns.Name); listErr != nil {
 			state.pvcsFound[ns.Name] = time.Time{}
 			err = cmp.Or(err, listErr)
@@ -56,6 +59,7 @@ func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, sta
 			state.forget(homeName, ns.Name)
 		}
 	}
+
 	state.Kept = nil
 	for homeName, name := range released {
 		if _, found := state.pvcsFound[name]; found {
@@ -65,6 +69,7 @@ func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, sta
 			state.requeueAfter = Soonest(state.requeueAfter, recheckInterval)
 		}
 	}
+
 	slices.Sort(state.Kept)
 	return kept, err
 }
@@ -93,11 +98,13 @@ func retainedMessage(kept []string) string {
 	if len(kept) == 0 {
 		return ""
 	}
+
 	named := kept[:min(len(kept), maxNamesInMessage)]
 	others := ""
 	if more := len(kept) - len(named); more > 0 {
 		others = fmt.Sprintf(" and %d more", more)
 	}
+
 	return fmt.Sprintf("the tenant no longer uses %s%s, kept for the volumes in it: "+
 		"to delete them too (transferred ones remain as Released PersistentVolumes), kubectl delete namespace %s",
 		strings.Join(named, ", "), others, strings.Join(named, " "))
@@ -181,12 +188,14 @@ func (t *Tenants) removeNamespaces(ctx context.Context, want Tenant, namespaces 
 			now.Sub(ns.DeletionTimestamp.Time) >= recheckInterval && now.Sub(t.graceCappedAt[ns.UID]) >= recheckInterval:
 			due = append(due, ns.Name)
 		}
+
 		if ns.DeletionTimestamp != nil && len(blockers) < maxNamesInMessage {
 			if reason := deletionBlocker(ns, now); reason != "" {
 				blockers = append(blockers, reason)
 			}
 		}
 	}
+
 	t.Held = strings.Join(blockers, "")
 	for _, name := range append(batch, t.removals.next(due, namespaceBatch)...) {
 		var err error
@@ -199,6 +208,7 @@ func (t *Tenants) removeNamespaces(ctx context.Context, want Tenant, namespaces 
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -208,6 +218,7 @@ func deletionBlocker(ns *corev1.Namespace, now time.Time) string {
 	if now.Sub(ns.DeletionTimestamp.Time) < recheckInterval {
 		return ""
 	}
+
 	for _, kind := range []corev1.NamespaceConditionType{
 		corev1.NamespaceFinalizersRemaining, corev1.NamespaceDeletionContentFailure,
 		corev1.NamespaceDeletionDiscoveryFailure, corev1.NamespaceContentRemaining,
@@ -218,6 +229,7 @@ func deletionBlocker(ns *corev1.Namespace, now time.Time) string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -238,6 +250,7 @@ func (t *Tenants) capGracePeriods(ctx context.Context, ns *corev1.Namespace, lim
 	if t.graceCappedAt == nil {
 		t.graceCappedAt = map[types.UID]time.Time{}
 	}
+
 	t.graceCappedAt[ns.UID] = now
 	pods := t.Client.CoreV1().Pods(ns.Name)
 	list := pager.New(func(ctx context.Context, opts metav1.ListOptions) (runtime.Object, error) {
@@ -245,6 +258,7 @@ func (t *Tenants) capGracePeriods(ctx context.Context, ns *corev1.Namespace, lim
 	})
 	list.PageSize = pageSize
 	list.PageBufferSize = 0
+
 	err := list.EachListItem(ctx, metav1.ListOptions{}, func(o runtime.Object) error {
 		pod := o.(*corev1.Pod)
 		seconds := int64(limit / time.Second)
@@ -253,6 +267,7 @@ func (t *Tenants) capGracePeriods(ctx context.Context, ns *corev1.Namespace, lim
 		} else if pod.DeletionTimestamp == nil || !pod.DeletionTimestamp.After(now.Add(limit)) {
 			return nil
 		}
+
 		err := pods.Delete(ctx, pod.Name,
 			metav1.DeleteOptions{GracePeriodSeconds: &seconds, Preconditions: metav1.NewUIDPreconditions(string(pod.UID))})
 		if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
@@ -263,5 +278,6 @@ func (t *Tenants) capGracePeriods(ctx context.Context, ns *corev1.Namespace, lim
 	if err != nil {
 		return fmt.Errorf("terminate the pods in namespace %s: %w", ns.Name, err)
 	}
+
 	return nil
 }

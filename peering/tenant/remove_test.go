@@ -19,6 +19,7 @@ func TestDeletionBlocker(t *testing.T) {
 	condition := func(kind corev1.NamespaceConditionType, message string) corev1.NamespaceCondition {
 		return corev1.NamespaceCondition{Type: kind, Status: corev1.ConditionTrue, Message: message}
 	}
+
 	left := condition(corev1.NamespaceContentRemaining,
 		"pods. has 1")
 	finalizers := condition(corev1.NamespaceFinalizersRemaining, "example.com/hold in 1")
@@ -52,6 +53,7 @@ func TestRemove_CapsGracePeriods(t *testing.T) {
 		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop-1", Name: name, UID: "1",
 			DeletionTimestamp: &at, Finalizers: []string{"test"}}}
 	}
+
 	for name, row := range map[string]struct {
 		share v1alpha1.Share
 		want  int64
@@ -65,6 +67,7 @@ func TestRemove_CapsGracePeriods(t *testing.T) {
 				terminatingPod("soon", 9*time.Minute), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 					Name: "shop-1", UID: "2", DeletionTimestamp: &since, Finalizers: []string{"kubernetes"},
 					Labels: map[string]string{v1alpha1.LabelTenant: "id-1"}}})
+
 			tenants := &Tenants{Client: client, Made: map[string]*State{}}
 			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"},
 				Spec: v1alpha1.PeeringSpec{ClusterID: "id-1", Share: &row.share}}
@@ -73,6 +76,7 @@ func TestRemove_CapsGracePeriods(t *testing.T) {
 					t.Fatalf("gone %t, %v", gone, err)
 				}
 			}
+
 			var capped []string
 			for _, a := range client.Actions() {
 				if d, ok := a.(clienttesting.DeleteActionImpl); ok && a.GetResource().Resource == "pods" {
@@ -82,6 +86,7 @@ func TestRemove_CapsGracePeriods(t *testing.T) {
 					}
 				}
 			}
+
 			if !slices.Equal(capped, []string{"years"}) {
 				t.Errorf("deleted pods %v, want only the one with the long grace period, once", capped)
 			}

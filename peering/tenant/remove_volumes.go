@@ -29,9 +29,11 @@ func (t *Tenants) splitByTransferredVolumes(ctx context.Context, p *v1alpha1.Pee
 			active.Insert(ns.Name)
 		}
 	}
+
 	if len(active) == 0 || p.Annotations[v1alpha1.AnnotationDiscardVolumes] == "true" {
 		return namespaces, nil, nil
 	}
+
 	withData := sets.New[string]()
 	err = informer.Each(ctx, t.Client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + want.consumer},
@@ -46,6 +48,7 @@ func (t *Tenants) splitByTransferredVolumes(ctx context.Context, p *v1alpha1.Pee
 		withData = active
 		err = fmt.Errorf("list the PVCs of tenant %s: %w", p.Name, err)
 	}
+
 	slices.Sort(t.Transferred)
 	for _, ns := range namespaces {
 		if withData.Has(ns.Name) {
@@ -87,6 +90,7 @@ func (t *Tenants) stopWorkloads(ctx context.Context, retained []corev1.Namespace
 			return fmt.Errorf("delete the Ingresses in namespace %s: %w", due[i].Name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -102,6 +106,7 @@ func (t *Tenants) deleteIngresses(ctx context.Context, namespace string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, ingress := range found {
 		err := ingresses.Delete(ctx, ingress.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(ingress.UID))})
 		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {

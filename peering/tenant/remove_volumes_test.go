@@ -30,6 +30,7 @@ func tenantWithTransferredVolume() []runtime.Object {
 				Labels:      map[string]string{v1alpha1.LabelOrigin: "id-1"},
 				Annotations: map[string]string{v1alpha1.AnnotationTransferredBy: transfer}}})
 	}
+
 	return objects
 }
 
@@ -52,18 +53,21 @@ func TestRemove_TransferredVolumes(t *testing.T) {
 			client.PrependReactor("list", "persistentvolumeclaims", func(clienttesting.Action) (bool, runtime.Object, error) {
 				return row.unlistable, &corev1.PersistentVolumeClaimList{}, errors.New("unavailable")
 			})
+
 			tenants := &Tenants{Client: client}
 			p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{ClusterID: "id-1"}, ObjectMeta: metav1.ObjectMeta{Name: "home",
 				Annotations: map[string]string{v1alpha1.AnnotationDiscardVolumes: row.discard}}}
 			if gone, err := tenants.Remove(t.Context(), p, false); gone || (err != nil) != row.fails {
 				t.Fatalf("gone %t, %v", gone, err)
 			}
+
 			var deleted []string
 			for _, a := range client.Actions() {
 				if d, ok := a.(clienttesting.DeleteActionImpl); ok && d.Resource.Group != "rbac.authorization.k8s.io" {
 					deleted = append(deleted, d.Resource.Resource+"/"+d.Name)
 				}
 			}
+
 			if diff := cmp.Diff(row.deleted, deleted) + cmp.Diff(row.transferred, tenants.Transferred); diff != "" {
 				t.Errorf("deleted objects and transferred PVCs (-want +got):\n%s", diff)
 			}

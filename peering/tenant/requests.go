@@ -37,12 +37,14 @@ func requestedNamespaces(requests *corev1.ConfigMap) []string {
 	if requests == nil {
 		return nil
 	}
+
 	var out []string
 	for name := range requests.Data {
 		if isValidNamespace(name) {
 			out = append(out, name)
 		}
 	}
+
 	slices.Sort(out)
 	return out
 }
@@ -55,6 +57,7 @@ func neededNamespaces(requests *corev1.ConfigMap, existing []*corev1.Namespace) 
 	if requests != nil {
 		released.Insert(strings.Fields(requests.Annotations[v1alpha1.AnnotationReleased])...)
 	}
+
 	for _, ns := range existing {
 		homeName, hasOrigin := ns.Annotations[v1alpha1.AnnotationOriginNamespace]
 		if hasOrigin && ns.DeletionTimestamp == nil && !released.Has(string(ns.UID)) {
@@ -75,6 +78,7 @@ func applyNamespaceLimit(needed []string, existing []*corev1.Namespace, limit in
 			terminating++
 		}
 	}
+
 	remaining := int(limit) - len(active) - max(0, terminating-int(limit))
 	for _, homeName := range needed {
 		switch {
@@ -87,6 +91,7 @@ func applyNamespaceLimit(needed []string, existing []*corev1.Namespace, limit in
 		}
 		allowed = append(allowed, homeName)
 	}
+
 	return allowed, over
 }
 

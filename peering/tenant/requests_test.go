@@ -20,6 +20,7 @@ func TestApplyNamespaceLimit(t *testing.T) {
 	}
 	terminating := home("b")
 	terminating.DeletionTimestamp = &metav1.Time{Time: time.Unix(1000, 0)}
+
 	identity := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "spillway-tenant-home"}}
 	needed := []string{"a", "b", "c", "d", "e", "f"}
 	for name, row := range map[string]struct {

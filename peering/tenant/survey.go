@@ -52,22 +52,27 @@ func (l *ledger) survey(share *v1alpha1.Share, namespaces map[string]bool) surve
 	for _, p := range pools {
 		s.pools = append(s.pools, poolSurvey{pool: p, scheduled: amounts{}})
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	lent := l.surveyPodsLocked(&s, pools, namespaces) // nodes that still run the tenant's pods, or are offered
 	selector := labels.SelectorFromSet(share.NodeSelector)
 	for name, node := range l.nodes {
 		if node.labels[v1alpha1.LabelPeer] != "" { // borrowed capacity is not lent on
 			continue
 		}
+
 		for resource := range node.allocatable {
 			s.resources.Insert(resource)
 		}
+
 		s.labels = commonLabels(s.labels, node.labels)
 		i := slices.IndexFunc(pools, func(p pool) bool { return p.Selects(node.labels, node.taints) })
 		if i < 0 || pools[i].invalid != "" || !node.schedulable || !selector.Matches(labels.Set(node.labels)) {
 			continue
 		}
+
 		p := &s.pools[i]
 		p.nodes = append(p.nodes, offerNode(node, l.byNode[name], func(owner podOwner) bool {
 			return namespaces[owner.namespace] && poolIndex(pools, owner.pool) == i
@@ -78,6 +83,7 @@ func (l *ledger) survey(share *v1alpha1.Share, namespaces map[string]bool) surve
 			p.lastJoin = node.created
 		}
 	}
+
 	s.features = l.commonFeaturesLocked(lent)
 	return s
 }
@@ -93,6 +99,7 @@ func (l *ledger) surveyPodsLocked(s *survey, pools []pool, namespaces map[string
 			if s.used[owner.namespace] == nil {
 				s.used[owner.namespace] = amounts{}
 			}
+
 			s.used[owner.namespace].add(requests, 1)
 			if node != "" { // counting unscheduled pods would make home send even more pods that do not fit
 				s.pools[poolIndex(pools, owner.pool)].scheduled.add(requests, 1)
@@ -100,6 +107,7 @@ func (l *ledger) surveyPodsLocked(s *survey, pools []pool, namespaces map[string
 			}
 		}
 	}
+
 	for uid, since := range l.unschedulable {
 		if pod := l.pods[uid]; namespaces[pod.namespace] {
 			p := &s.pools[poolIndex(pools, pod.pool)]
@@ -139,6 +147,7 @@ func (l *ledger) commonFeaturesLocked(names map[string]bool) []string {
 		}
 		common = slices.DeleteFunc(common, func(f string) bool { return !slices.Contains(node.features, f) })
 	}
+
 	return common
 }
 

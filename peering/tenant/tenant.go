@@ -148,6 +148,7 @@ func (t Tenant) identity() identityObjects {
 		return rbacac.RoleBinding(name, ns).WithLabels(labels).WithSubjects(serviceAccountSubject(ns,
 			name)).WithRoleRef(clusterRoleRef(role))
 	}
+
 	namespace := coreac.Namespace(ns).WithLabels(labels)
 	if t.audiences != "" {
 		namespace.WithAnnotations(map[string]string{v1alpha1.AnnotationAudiences: t.audiences})
@@ -155,10 +156,12 @@ func (t Tenant) identity() identityObjects {
 	if t.tokenRenewal == v1alpha1.TokenRenewalCredential {
 		namespace.WithAnnotations(map[string]string{v1alpha1.AnnotationTokenRenewal: string(t.tokenRenewal)})
 	}
+
 	accounts := []string{accountRenewal}
 	if !t.share.Revoked {
 		accounts = append(accounts, v1alpha1.TenantAccount)
 	}
+
 	return identityObjects{
 		namespace: namespace,
 		accounts:  accounts,
@@ -209,14 +212,17 @@ func (t Tenant) terms() namespaceTerms {
 	if t.ingressNames == v1alpha1.ExternalNamesRefused {
 		names = string(t.ingressNames)
 	}
+
 	endpoints := ""
 	cidrs := slices.Clone(t.cidrs)
 	if t.ingressEndpoints == v1alpha1.IngressEndpointsRestricted && t.share.IngressClassName != "" {
 		endpoints = string(t.ingressEndpoints)
 	}
+
 	for _, cidr := range network.Prefixes(t.share.EndpointCIDRs) {
 		cidrs = append(cidrs, cidr.String())
 	}
+
 	return namespaceTerms{
 		ingressEndpoints: endpoints, endpointCIDRs: joinSorted(cidrs),
 		podSecurity: level, ingressClass: t.share.IngressClassName, cidrs: joinSorted(t.cidrs), callerCIDRs: joinSorted(t.callerCIDRs),
@@ -252,6 +258,7 @@ func (t Tenant) namespaceObjects(homeName string) namespaceObjects {
 	if terms.sole {
 		nsLabels[v1alpha1.LabelSole] = "true"
 	}
+
 	for name, value := range map[string]string{
 		v1alpha1.AnnotationIngressHosts: terms.ingressHosts, v1alpha1.AnnotationIngressAnnotations: terms.ingressAnnotations,
 		v1alpha1.AnnotationEndpointRanges: terms.endpointCIDRs, v1alpha1.AnnotationIngressNames: terms.ingressNames,
@@ -261,6 +268,7 @@ func (t Tenant) namespaceObjects(homeName string) namespaceObjects {
 			annotations[name] = value
 		}
 	}
+
 	terms.podAdmission.addTo(nsLabels, annotations)
 	return namespaceObjects{
 		namespace: coreac.Namespace(name).WithLabels(nsLabels).WithAnnotations(annotations),
@@ -301,6 +309,7 @@ func (t Tenant) allowedSources() []*networkingac.NetworkPolicyPeerApplyConfigura
 		controller := map[string]string{v1alpha1.LabelIngressController: class}
 		out = append(out, networkingac.NetworkPolicyPeer().WithNamespaceSelector(metaac.LabelSelector().WithMatchLabels(controller)))
 	}
+
 	for _, cidr := range slices.Concat(t.cidrs, t.callerCIDRs) {
 		out = append(out, networkingac.NetworkPolicyPeer().WithIPBlock(networkingac.IPBlock().WithCIDR(cidr)))
 	}

@@ -35,6 +35,7 @@ func TestTenant_NamespaceNames(t *testing.T) {
 		}
 		names[name] = what
 	}
+
 	if got := one.namespaceName("shop"); got != one.namespaceName("shop") || !strings.HasPrefix(got, "shop-") {
 		t.Errorf("namespace shop is %q: it should be recognised, and stay the same", got)
 	}
@@ -58,19 +59,23 @@ func TestTenant_RBAC(t *testing.T) {
 	if len(id.clusterRole.Rules) != 1 {
 		t.Fatalf("%d cluster-wide rules, want 1", len(id.clusterRole.Rules))
 	}
+
 	rule := id.clusterRole.Rules[0]
 	if !slices.Equal(rule.ResourceNames, []string{"home"}) || !slices.Equal(rule.Resources, []string{"peerings"}) ||
 		!slices.Equal(rule.Verbs, []string{"get", "list", "watch"}) {
 		t.Errorf("cluster-wide rule %+v", rule)
 	}
+
 	bound := map[string]string{}
 	for _, b := range id.bindings {
 		bound[*b.Subjects[0].Name] = *b.RoleRef.Name
 	}
+
 	if *id.usage.Namespace != v1alpha1.SystemNamespace || *id.usage.Name != "spillway-tenant-home" || *id.usage.RoleRef.Name != roleUsage ||
 		*id.usage.Subjects[0].Name != v1alpha1.TenantAccount || *id.usage.Subjects[0].Namespace != "spillway-tenant-home" {
 		t.Errorf("usage RoleBinding: %+v", id.usage)
 	}
+
 	want := map[string]string{v1alpha1.TenantAccount: roleIdentity, accountRenewal: roleRenewal, accountSpillwayd: roleTenant}
 	if diff := cmp.Diff(want, bound); diff != "" {
 		t.Errorf("roles in the namespace of the identity (-want +got):\n%s", diff)
@@ -125,6 +130,7 @@ func TestTenant_IngressClass(t *testing.T) {
 	if n := len(withClass("").allowedSources()); n != 1 {
 		t.Errorf("%d sources without a class", n)
 	}
+
 	sources := withClass("nginx").allowedSources()
 	if len(sources) != 2 || sources[1].NamespaceSelector.MatchLabels[v1alpha1.LabelIngressController] != "nginx" {
 		t.Errorf("the ingress controller of class nginx cannot reach the tenant's pods: %v", sources)
@@ -146,6 +152,7 @@ func TestTenant_Policies(t *testing.T) {
 			len(p.Spec.PodSelector.MatchExpressions) != 1 {
 			t.Fatalf("policy %s: %+v", *p.Name, p.Spec)
 		}
+
 		pods := p.Spec.PodSelector.MatchExpressions[0]
 		sources := 0
 		for _, rule := range p.Spec.Ingress {
@@ -153,6 +160,7 @@ func TestTenant_Policies(t *testing.T) {
 		}
 		got[*p.Name] = fmt.Sprintf("%s %s: %d rules, %d sources", *pods.Key, *pods.Operator, len(p.Spec.Ingress), sources)
 	}
+
 	want := map[string]string{
 		"spillway":          "spillway.dev/isolated DoesNotExist: 1 rules, 2 sources",
 		"spillway-isolated": "spillway.dev/isolated Exists: 0 rules, 0 sources",
@@ -193,6 +201,7 @@ func TestTenant_AllowsUnsuffixed(t *testing.T) {
 			}
 		})
 	}
+
 	chosen := Tenant{consumer: "id-1", names: map[string]string{"shop": "shop"}}
 	if got := chosen.namespaceName("shop"); got != "shop" {
 		t.Errorf("a chosen name became %q", got)
@@ -212,6 +221,7 @@ func TestTenant_QuotaCountsRequests(t *testing.T) {
 			got[string(name)] = q.String()
 		}
 	}
+
 	want := map[string]string{"requests.cpu": "1500m", "requests.memory": "1Gi", "pods": "7", "requests.example.org/gpu": "2",
 		"services.nodeports": "0", "services.loadbalancers": "0"}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -241,6 +251,7 @@ func TestRequestedNamespaces(t *testing.T) {
 			}
 		})
 	}
+
 	if got := requestedNamespaces(nil); got != nil {
 		t.Errorf("no ConfigMap: %v", got)
 	}
@@ -267,6 +278,7 @@ func TestNeededNamespaces(t *testing.T) {
 			Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: homeName},
 		}})
 	}
+
 	requestsWith := func(released string, names ...string) *corev1.ConfigMap {
 		return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationReleased: released}},
 			Data: peeringtest.NamespaceRequests(names...)}

@@ -38,6 +38,7 @@ func (t Tenant) podAdmissionParams() podAdmissionParams {
 	if !t.enforced {
 		return podAdmissionParams{}
 	}
+
 	params := podAdmissionParams{
 		enforced: true, class: t.priorityClass, nodes: formatSelector(t.share.NodeSelector),
 		taints: joinSorted(t.share.TolerableTaints), pools: t.poolsAnnotation(),
@@ -48,6 +49,7 @@ func (t Tenant) podAdmissionParams() podAdmissionParams {
 	if limit := t.share.MaxGracePeriodSeconds; limit != nil {
 		params.grace = strconv.FormatInt(*limit, 10)
 	}
+
 	return params
 }
 
@@ -56,6 +58,7 @@ func (params podAdmissionParams) addTo(labels, annotations map[string]string) {
 	if !params.enforced {
 		return
 	}
+
 	labels[v1alpha1.LabelTerms] = v1alpha1.TermsEnforced
 	for key, value := range map[string]string{
 		v1alpha1.AnnotationPriorityClass: params.class, v1alpha1.AnnotationNodeSelector: params.nodes,
@@ -78,9 +81,11 @@ func (t Tenant) defaultRequests() corev1.ResourceList {
 		maxMemory = 128
 		mebi      = 1 << 20
 	)
+
 	if len(t.share.Resources) == 0 {
 		return corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("0"), corev1.ResourceMemory: resource.MustParse("0")}
 	}
+
 	cpu := int64(maxCPU)
 	memory := int64(maxMemory)
 	if limit, ok := t.share.Resources[corev1.ResourceCPU]; ok {
@@ -89,6 +94,7 @@ func (t Tenant) defaultRequests() corev1.ResourceList {
 	if limit, ok := t.share.Resources[corev1.ResourceMemory]; ok {
 		memory = min(memory, max(1, limit.Value()/10/mebi))
 	}
+
 	return corev1.ResourceList{
 		corev1.ResourceCPU:    *resource.NewMilliQuantity(cpu, resource.DecimalSI),
 		corev1.ResourceMemory: *resource.NewQuantity(memory*mebi, resource.BinarySI),
@@ -109,12 +115,14 @@ func (t *Tenants) updateTerms(ctx context.Context, want *Tenant, state *State, s
 		terms.classes = nil
 		terms.retryAt = time.Time{}
 	}
+
 	if err := t.resolveTerms(ctx, want, terms, status.Tenant); err != nil {
 		if len(status.Pools) > 0 { // status.tenant has only the class of the first pool
 			want.priorityClass, want.scaleUpClass = publishedClasses(status.Pools)
 		}
 		return err
 	}
+
 	if terms.classes.warning != "" {
 		terms.retryAt = cmp.Or(terms.retryAt, now.Add(recheckInterval))
 		state.requeueAfter = Soonest(state.requeueAfter, terms.retryAt.Sub(now))
@@ -129,6 +137,7 @@ func (t *Tenants) resolveTerms(ctx context.Context, want *Tenant, state *termsSt
 	if previous != nil && previous.Terms != nil {
 		before = *previous.Terms
 	}
+
 	want.priorityClass = before.PriorityClassName
 	want.priority = before.Priority
 	want.protection = effectiveSetting(want.share.DisruptionProtection, previous, before.DisruptionProtection,
@@ -136,10 +145,12 @@ func (t *Tenants) resolveTerms(ctx context.Context, want *Tenant, state *termsSt
 	want.volumes = effectiveSetting(want.share.Volumes, previous, before.Volumes, v1alpha1.TenantVolumesPortable, v1alpha1.TenantVolumesAny)
 	want.ingressNames = effectiveSetting(want.share.IngressExternalNames, previous, before.IngressExternalNames,
 		v1alpha1.ExternalNamesRefused, v1alpha1.ExternalNamesAllowed)
+
 	var endpoints v1alpha1.IngressEndpoints
 	if previous != nil {
 		endpoints = previous.IngressEndpoints
 	}
+
 	want.ingressEndpoints = effectiveSetting(want.share.IngressEndpoints, previous, endpoints,
 		v1alpha1.IngressEndpointsRestricted, v1alpha1.IngressEndpointsAny)
 	want.enforced = t.shouldEnforce(want, state, previous)
@@ -150,6 +161,7 @@ func (t *Tenants) resolveTerms(ctx context.Context, want *Tenant, state *termsSt
 		}
 		state.classes = &classes
 	}
+
 	want.priorityClass = state.classes.standard
 	want.scaleUpClass = state.classes.scaleUp
 	want.priority = state.classes.priority
@@ -180,6 +192,7 @@ func (t *Tenants) shouldEnforce(want *Tenant, state *termsState, previous *v1alp
 	case state.hasCompliantPod != nil:
 		return *state.hasCompliantPod
 	}
+
 	namespaces := t.Caches.NamespacesOf(want.consumer)
 	found := slices.ContainsFunc(t.Caches.Pods.List(), func(pod *corev1.Pod) bool {
 		return namespaces[pod.Namespace] && pod.Labels[v1alpha1.LabelTerms] == v1alpha1.TermsKept

@@ -65,6 +65,7 @@ func TestPolicies_Pods(t *testing.T) {
 		wrongGrace  = "terminate within 60 seconds"
 		wrongToken  = "no token for this cluster's API server"
 	)
+
 	anyValue := func(key string) corev1.Toleration {
 		return corev1.Toleration{Key: key, Operator: corev1.TolerationOpExists}
 	}
@@ -113,6 +114,7 @@ func TestPolicies_Pods(t *testing.T) {
 					t.Errorf("%s got %q, want %q", user, got, row.want)
 				}
 			}
+
 			for what, namespace := range map[string]*corev1.Namespace{
 				"of a tenant whose consumer does not know the terms": tenantNamespace("shop",
 					func(want *Tenant) {
@@ -142,6 +144,7 @@ func TestPolicies_PodUpdates(t *testing.T) {
 			*s = corev1.PodSpec{NodeName: "worker-1", TerminationGracePeriodSeconds: ptr.To[int64](3600), Tolerations: list}
 		})
 	}
+
 	labelled := old(all)
 	labelled.Labels = map[string]string{"a": "b"}
 	for name, row := range map[string]struct {
@@ -169,6 +172,7 @@ func TestPolicies_AdmitTwins(t *testing.T) {
 	env := translate.Env{Origin: "id-1", NodeName: "cloud", RemoteNamespace: "shop", Terms: translate.Terms{
 		PriorityClass: terms.PriorityClassName, Nodes: terms.NodeSelector, Grace: *terms.MaxGracePeriodSeconds, Namespace: "uid",
 	}}
+
 	local := compliantPod(func(s *corev1.PodSpec) {
 		*s = corev1.PodSpec{
 			NodeName: "cloud", PriorityClassName: "high", NodeSelector: map[string]string{"pool": "own"},
@@ -176,11 +180,13 @@ func TestPolicies_AdmitTwins(t *testing.T) {
 			Tolerations:                   []corev1.Toleration{{Operator: corev1.TolerationOpExists}}, Containers: s.Containers,
 		}
 	})
+
 	got := validate(t, chartPolicies(t), policyRequest{username: userTenant, object: translate.Twin(local, env),
 		namespace: tenantNamespace("shop", withAllTerms)})
 	if got != "" {
 		t.Errorf("the provider rejects a twin that was built for its terms: %s", got)
 	}
+
 	env.Terms = translate.Terms{}
 	if validate(t, chartPolicies(t), policyRequest{username: userTenant, object: translate.Twin(local, env),
 		namespace: tenantNamespace("shop", withAllTerms)}) == "" {

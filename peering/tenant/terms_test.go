@@ -39,8 +39,10 @@ func TestTenant_PodAdmissionParams(t *testing.T) {
 				}
 			}
 		}
+
 		return out
 	}
+
 	for name, row := range map[string]struct {
 		change func(*Tenant)
 		want   map[string]string
@@ -63,6 +65,7 @@ func TestTenant_PodAdmissionParams(t *testing.T) {
 			}
 		})
 	}
+
 	after := Tenant{}
 	before := Tenant{}
 	withAllTerms(&after)
@@ -108,6 +111,7 @@ func runningCaches(t *testing.T, client kubernetes.Interface, changed func()) *C
 		cancel()
 		wg.Wait()
 	})
+
 	for _, synced := range []<-chan struct{}{c.Nodes.Synced(), c.Pods.Synced(), c.Namespaces.Synced(), c.Requests.Synced()} {
 		select {
 		case <-synced:
@@ -182,6 +186,7 @@ func TestTenants_PriorityClass(t *testing.T) {
 					return true, nil, apierrors.NewForbidden(schedulingv1.Resource("priorityclasses"), "", nil)
 				})
 			}
+
 			tenants := &Tenants{Client: client}
 			want := &Tenant{share: v1alpha1.Share{PriorityClassName: row.requested}}
 			previous := &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{PriorityClassName: "last", Enforced: true}}
@@ -194,6 +199,7 @@ func TestTenants_PriorityClass(t *testing.T) {
 			} else if err != nil {
 				t.Error(err)
 			}
+
 			if want.priorityClass != row.want || !want.enforced {
 				t.Errorf("class %q, enforced %t; want %q", want.priorityClass, want.enforced, row.want)
 			}
@@ -270,14 +276,17 @@ func initNamespace(t *testing.T, client kubernetes.Interface, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	quota.Status.Hard = quota.Spec.Hard
 	if _, err := client.CoreV1().ResourceQuotas(name).UpdateStatus(t.Context(), quota, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	ns, err := client.CoreV1().Namespaces().Get(t.Context(), name, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ns.UID = "uid-1"
 	if _, err := client.CoreV1().Namespaces().Update(t.Context(), ns, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
@@ -335,6 +344,7 @@ func TestTenants_Priority(t *testing.T) {
 			if row.autoscaled {
 				objects = append(objects, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: autoscaler.StatusConfigMap, Namespace: "kube-system"}})
 			}
+
 			got, err := (&Tenants{Client: informertest.NewClientset(objects...)}).lookUpClasses(t.Context(), &row.share)
 			if err != nil || got != row.want {
 				t.Errorf("%s: %+v, %v; want %+v", name, got, err, row.want)

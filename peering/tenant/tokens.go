@@ -33,6 +33,7 @@ func (t *Tenants) loadAudiences(ctx context.Context) error {
 	if t.audiences != "" {
 		return nil
 	}
+
 	token, err := t.Client.CoreV1().ServiceAccounts(v1alpha1.SystemNamespace).CreateToken(ctx, accountSpillwayd,
 		&authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	switch {
@@ -42,6 +43,7 @@ func (t *Tenants) loadAudiences(ctx context.Context) error {
 	case err != nil:
 		return fmt.Errorf("determine the API server's token audiences: %w", err)
 	}
+
 	t.audiences = strings.Join(token.Spec.Audiences, " ")
 	return nil
 }

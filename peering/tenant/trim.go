@@ -96,14 +96,17 @@ func trimPod(pod *corev1.Pod) {
 	if c, ok := unschedulableCondition(pod); ok {
 		conditions = append(conditions, c)
 	}
+
 	meta := trimmedMeta(&pod.ObjectMeta, v1alpha1.LabelTerms, v1alpha1.LabelPool, v1alpha1.LabelHoldExpired)
 	meta.Annotations = ready
 	meta.DeletionTimestamp = pod.DeletionTimestamp
 	meta.DeletionGracePeriodSeconds = pod.DeletionGracePeriodSeconds
+
 	spec := corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork, Overhead: summedRequests(pod)}
 	if ready != nil {
 		spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}
 	}
+
 	pod.ObjectMeta = meta
 	pod.Spec = spec
 	pod.Status = corev1.PodStatus{Phase: pod.Status.Phase, Conditions: conditions, PodIPs: pod.Status.PodIPs}

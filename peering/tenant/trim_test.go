@@ -31,12 +31,14 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 			}
 			return m
 		}
+
 		pod := &corev1.Pod{ObjectMeta: meta("shop", "web"),
 			Spec: corev1.PodSpec{ReadinessGates: []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}}}
 		for i := range 1000 {
 			requests := corev1.ResourceList{corev1.ResourceName(fmt.Sprint("example.com/r", i)): resource.MustParse("1")}
 			pod.Spec.Containers = append(pod.Spec.Containers, corev1.Container{Resources: corev1.ResourceRequirements{Requests: requests}})
 		}
+
 		client := informertest.NewClientset(pod,
 			&corev1.ConfigMap{ObjectMeta: meta("shop", v1alpha1.RequestsConfigMap), Data: map[string]string{"a": large}},
 			&corev1.ConfigMap{ObjectMeta: meta("spillway-tenant-home", v1alpha1.RequestsConfigMap), Data: map[string]string{"a": large}},
@@ -46,10 +48,12 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 			&corev1.ResourceQuota{ObjectMeta: meta("shop", "other")},
 			&discoveryv1.EndpointSlice{ObjectMeta: meta("shop", "web-1"), Endpoints: make([]discoveryv1.Endpoint, 1000)},
 		)
+
 		c := runningCaches(t, client, func() {})
 		endpoints := NewHomeEndpoints(client, zap.NewNop())
 		go endpoints.Run(t.Context())
 		synctest.Wait()
+
 		for kind, cached := range map[string]any{
 			"pods": c.Pods.List(), "ConfigMaps": c.Requests.List(), "Secrets": c.credentials.List(),
 			"Services": c.externalNames.services.List(),

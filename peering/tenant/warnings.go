@@ -22,6 +22,7 @@ func (s *State) warnings(maxNamespaces int32) []v1alpha1.TenantWarning {
 	if message := invalidPoolsMessage(s.share); message != "" {
 		warnings = append(warnings, v1alpha1.TenantWarning{Reason: v1alpha1.ReasonInvalidPool, Message: message})
 	}
+
 	if classes := s.terms.classes; classes != nil && classes.warning != "" {
 		warnings = append(warnings, v1alpha1.TenantWarning{Reason: v1alpha1.ReasonNoScaleUpPriorityClass, Message: classes.warning})
 	}

@@ -27,6 +27,7 @@ func TestState_Warnings(t *testing.T) {
 					t.Errorf("%s: message %q, want a sentence that names the namespace", w.Reason, w.Message)
 				}
 			}
+
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("reasons (-want +got):\n%s", diff)
 			}

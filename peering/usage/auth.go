@@ -56,6 +56,7 @@ func (s *Server) authorize(r *http.Request) (map[string]bool, *httpError) {
 	if !s.scraper.source.Synced() {
 		return nil, &httpError{http.StatusServiceUnavailable, "spillwayd is still syncing its caches"}
 	}
+
 	response, ok, err := s.tokens.AuthenticateToken(r.Context(), token)
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
@@ -63,6 +64,7 @@ func (s *Server) authorize(r *http.Request) (map[string]bool, *httpError) {
 	case err != nil || !ok:
 		return nil, &httpError{http.StatusUnauthorized, "the token is invalid or has expired"}
 	}
+
 	namespace, name, err := serviceaccount.SplitUsername(response.User.GetName())
 	if err == nil && name == tenantServiceAccount {
 		if namespaces, ok := s.scraper.source.Tenant(namespace); ok {

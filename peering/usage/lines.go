@@ -50,6 +50,7 @@ func readPage(in io.Reader, wanted map[string]bool) (*page, error) {
 		r.wanted[name] = uint32(len(r.namespaces))
 		r.namespaces = append(r.namespaces, name)
 	}
+
 	lines := exposition.Lines(in)
 	for lines.Scan() {
 		if line := lines.Bytes(); len(line) > 0 && line[0] == '#' {
@@ -61,6 +62,7 @@ func readPage(in io.Reader, wanted map[string]bool) (*page, error) {
 			return nil, fmt.Errorf("more than %d MiB of metrics for tenant pods", maxPageBytes>>20)
 		}
 	}
+
 	if err := lines.Err(); err != nil {
 		return nil, err
 	}
@@ -77,6 +79,7 @@ func (r *pageBuilder) addComment(line []byte) {
 		r.current = -1
 		return
 	}
+
 	r.selectFamily(h.Family)
 	f := &r.families[r.current]
 	switch {
@@ -113,6 +116,7 @@ func (r *pageBuilder) addSample(line []byte) {
 	if !ok {
 		return
 	}
+
 	index, ok := r.wanted[string(namespace)]
 	if !ok {
 		return
@@ -120,6 +124,7 @@ func (r *pageBuilder) addSample(line []byte) {
 	if r.current < 0 || !exposition.InFamily(name, r.families[r.current].name, r.families[r.current].metricType) {
 		r.selectFamily(name)
 	}
+
 	added := r.store(line)
 	added.namespace = index
 	f := &r.families[r.current]
@@ -156,6 +161,7 @@ func parseSample(line []byte) (name, namespace []byte, ok bool) {
 	if !isSample {
 		return nil, nil, false
 	}
+
 	for labels.Next() {
 		if string(labels.Name()) == "namespace" {
 			if ok {
@@ -165,6 +171,7 @@ func parseSample(line []byte) (name, namespace []byte, ok bool) {
 			ok = true
 		}
 	}
+
 	value, complete := labels.Rest()
 	return name, namespace, ok && complete && len(bytes.TrimSpace(value)) > 0
 }

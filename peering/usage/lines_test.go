@@ -26,6 +26,7 @@ func filtered(t testing.TB, wanted map[string]bool, texts ...string) string {
 		}
 		pages = append(pages, p)
 	}
+
 	var out bytes.Buffer
 	if err := writeText(&out, pages, wanted); err != nil {
 		t.Fatal(err)
@@ -60,6 +61,7 @@ wait_seconds_bucket{namespace="shop-1",le="+Inf"} 2
 wait_seconds_sum{namespace="shop-1"} 2.5
 wait_seconds_count{namespace="shop-1"} 2
 `
+
 	two := `# HELP a_first x
 # TYPE a_first gauge
 a_first{namespace="blog-1"} NaN
@@ -68,6 +70,7 @@ a_first{namespace="blog-1"} NaN
 container_cpu_usage_seconds_total{container="app",namespace="blog-1",pod="b"} 1e-07 1700000000009
 container_cpu_usage_seconds_total{container="app",namespace="shop-1",pod="web2"} 3 1700000000010
 `
+
 	want := `# HELP container_cpu_usage_seconds_total [STABLE] Cumulative cpu time
 # TYPE container_cpu_usage_seconds_total counter
 container_cpu_usage_seconds_total{container="app",namespace="shop-1",pod="web"} 1.050000e+02 1700000000002
@@ -79,6 +82,7 @@ wait_seconds_bucket{namespace="shop-1",le="+Inf"} 2
 wait_seconds_sum{namespace="shop-1"} 2.5
 wait_seconds_count{namespace="shop-1"} 2
 `
+
 	if diff := cmp.Diff(want, filtered(t, set("shop-1"), one, two)); diff != "" {
 		t.Errorf("output (-want +got):\n%s", diff)
 	}
@@ -90,12 +94,14 @@ func TestText_Long(t *testing.T) {
 	if got := filtered(t, set("shop-0", "shop-1", "shop-2", "shop-3"), text); got != text {
 		t.Errorf("the page has %d bytes, the output %d", len(text), len(got))
 	}
+
 	var own strings.Builder
 	for line := range strings.Lines(text) {
 		if line[0] == '#' || strings.Contains(line, `namespace="shop-2"`) {
 			own.WriteString(line)
 		}
 	}
+
 	if got := filtered(t, set("shop-2"), text); got != own.String() {
 		t.Errorf("the tenant's lines have %d bytes, the output %d", own.Len(), len(got))
 	}
@@ -155,6 +161,7 @@ func TestText_LikeExpfmt(t *testing.T) {
 			texts = append(texts, text.String())
 			collect(t, want, text.String(), wanted)
 		}
+
 		got := map[string][]string{}
 		output := filtered(t, wanted, texts...)
 		collect(t, got, output, nil)
@@ -175,6 +182,7 @@ func collect(t *testing.T, into map[string][]string, text string, wanted map[str
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, text)
 	}
+
 	for name, f := range families {
 		for _, m := range f.Metric {
 			if wanted != nil && !wanted[namespaceOf(m)] {
@@ -203,15 +211,18 @@ func randomFamilies(r *rand.Rand, node int) []*dto.MetricFamily {
 		if r.IntN(4) == 0 {
 			continue
 		}
+
 		f := &dto.MetricFamily{Name: proto.String(fmt.Sprintf("family_%d", i)), Type: kind.Enum()}
 		if i != 1 {
 			f.Help = proto.String("what \\ it\nsays")
 		}
+
 		for m := range 1 + r.IntN(6) {
 			f.Metric = append(f.Metric, randomMetric(r, kind, node*100+m))
 		}
 		out = append(out, f)
 	}
+
 	return out
 }
 
@@ -224,15 +235,18 @@ func randomMetric(r *rand.Rand, kind dto.MetricType, id int) *dto.Metric {
 		}
 		return proto.String(b.String())
 	}
+
 	m := &dto.Metric{Label: []*dto.LabelPair{
 		{Name: proto.String("a"), Value: value()},
 		{Name: proto.String("id"), Value: proto.String(fmt.Sprint(id))},
 		{Name: proto.String("namespace"), Value: proto.String([]string{"shop-1", "blog-1", "other-1", "", "shop-1\n"}[r.IntN(5)])},
 		{Name: proto.String("z"), Value: value()},
 	}}
+
 	if r.IntN(5) == 0 {
 		m.Label = slices.Delete(m.Label, 2, 3)
 	}
+
 	v := proto.Float64(r.NormFloat64() * 1e6)
 	switch kind {
 	case dto.MetricType_COUNTER:
@@ -250,6 +264,7 @@ func randomMetric(r *rand.Rand, kind dto.MetricType, id int) *dto.Metric {
 		m.Summary = &dto.Summary{SampleCount: proto.Uint64(3), SampleSum: v,
 			Quantile: []*dto.Quantile{{Quantile: proto.Float64(0.5), Value: v}}}
 	}
+
 	if r.IntN(2) == 0 {
 		m.TimestampMs = proto.Int64(1700000000000 + int64(r.IntN(1e9)))
 	}
@@ -262,16 +277,19 @@ func FuzzParse(f *testing.F) {
 		`{"a b",namespace="x"} 1`, `a{"namespace"="x"} 1`, "a\t{namespace=\"x\"}1"} {
 		f.Add(line)
 	}
+
 	f.Fuzz(func(t *testing.T, line string) {
 		if strings.ContainsAny(line, "\n\r") {
 			return
 		}
+
 		_, got, ok := parseSample([]byte(line))
 		parser := expfmt.NewTextParser(model.UTF8Validation)
 		families, err := parser.TextToMetricFamilies(strings.NewReader(line + "\n"))
 		if err != nil || !ok || strings.Contains(string(got), `\`) || strings.HasPrefix(strings.TrimSpace(line), "#") {
 			return
 		}
+
 		for _, family := range families {
 			for _, m := range family.Metric {
 				if want := namespaceOf(m); want != string(got) {
@@ -294,6 +312,7 @@ func kubeletPage(families, pods int) string {
 			}
 		}
 	}
+
 	return b.String()
 }
 
@@ -318,11 +337,13 @@ func BenchmarkWriteText(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
+
 			pages := slices.Repeat([]*page{one}, 100)
 			for i := range pages {
 				same := *one
 				pages[i] = &same
 			}
+
 			b.ReportAllocs()
 			for b.Loop() {
 				if err := writeText(new(discard), pages, set("shop-1")); err != nil {
@@ -347,10 +368,12 @@ func TestSummary(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out bytes.Buffer
 	if err := writeSummary(&out, [][]podStats{pods, nil, pods[:1]}, set("shop-1")); err != nil {
 		t.Fatal(err)
 	}
+
 	const b = `{"cpu":{"usageNanoCores":12345678901234567890,"x":[1.50,null]},"podRef":{"name":"b","namespace":"shop-1"}}`
 	want := `{"node":{"nodeName":"","startTime":null},"pods":[` + b +
 		`,{"podRef":{"name":"c","namespace":"shop-1"},"new":{"figure":1e3}},` + b + "]}\n"

@@ -20,6 +20,7 @@ func writeText(w io.Writer, pages []*page, namespaces map[string]bool) error {
 			}
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(families)) {
 		if err := writeFamily(w, families[name], wanted); err != nil {
 			return err
@@ -42,6 +43,7 @@ func writeFamily(w io.Writer, sources []familySource, wanted map[*page][]bool) e
 			return err
 		}
 	}
+
 	for _, src := range sources {
 		for _, s := range src.family.spans {
 			if !wanted[src.page][s.namespace] {
@@ -52,6 +54,7 @@ func writeFamily(w io.Writer, sources []familySource, wanted map[*page][]bool) e
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -46,12 +46,14 @@ func desiredEndpoints(pod string, addr netip.AddrPort) *coreac.EndpointsApplyCon
 func (s *Server) publish(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		}
+
 		if err := s.ensureService(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("usage Service not published: tenants get no metrics for their pods", zap.Error(err))
 			timer.Reset(retryInterval)

@@ -89,6 +89,7 @@ func kubeletClient(config *rest.Config, insecure bool) (*http.Client, error) {
 	c := rest.CopyConfig(config)
 	c.ServerName = "" // it names the API server
 	c.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil }
+
 	// these count requests to the API server
 	c.Dial = nil
 	c.WrapTransport = nil
@@ -98,10 +99,12 @@ func kubeletClient(config *rest.Config, insecure bool) (*http.Client, error) {
 		c.CAFile = ""
 		c.CAData = nil
 	}
+
 	transport, err := rest.TransportFor(c)
 	if err != nil {
 		return nil, fmt.Errorf("create kubelet client: %w", err)
 	}
+
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse // never follow a redirect with these credentials
 	}}, nil
@@ -113,6 +116,7 @@ func (s *scraper) get(ctx, serverCtx context.Context, ep endpoint) (*snapshot, e
 	if snap := s.fresh(ep); snap != nil {
 		return snap, nil
 	}
+
 	done := s.flights.DoChan(ep.path(), func() (any, error) {
 		if snap := s.fresh(ep); snap != nil {
 			return snap, nil
@@ -123,6 +127,7 @@ func (s *scraper) get(ctx, serverCtx context.Context, ep endpoint) (*snapshot, e
 		time.AfterFunc(s.interval-time.Since(snap.start), func() { s.cached[ep].CompareAndSwap(snap, nil) })
 		return snap, nil
 	})
+
 	select {
 	case result := <-done:
 		return result.Val.(*snapshot), nil
@@ -143,10 +148,12 @@ func (s *scraper) scrape(ctx context.Context, ep endpoint) *snapshot {
 	s.scrapes.Add(1)
 	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
 	defer cancel()
+
 	snap := &snapshot{start: time.Now()}
 	for _, t := range targets(s.source.Nodes()) {
 		snap.nodes = append(snap.nodes, scrapeResult{target: t})
 	}
+
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentScrapes)
 	for _, i := range s.scrapeOrder(snap.nodes) {
@@ -155,6 +162,7 @@ func (s *scraper) scrape(ctx context.Context, ep endpoint) *snapshot {
 			return nil
 		})
 	}
+
 	_ = group.Wait() // errors are recorded per node
 	s.recordFailures(snap.nodes)
 	return snap
@@ -167,8 +175,10 @@ func (s *scraper) scrapeNode(ctx context.Context, ep endpoint, n *scrapeResult) 
 		n.err = errors.New("the kubelet has stopped posting node status, or reports no address and port")
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+n.target.addr.String()+ep.path(), nil)
 	if err != nil {
 		n.err = err
@@ -177,16 +187,19 @@ func (s *scraper) scrapeNode(ctx context.Context, ep endpoint, n *scrapeResult) 
 	if ep != summaryEndpoint {
 		request.Header.Set("Accept", "text/plain;version=0.0.4")
 	}
+
 	response, err := s.client.Do(request)
 	if err != nil {
 		n.err = err
 		return
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	if response.StatusCode != http.StatusOK {
 		n.err = fmt.Errorf("kubelet responded with %s", response.Status)
 		return
 	}
+
 	body := &limitedReader{reader: response.Body, remaining: maxResponseBytes}
 	if ep == summaryEndpoint {
 		n.pods, n.err = readSummary(body, n.namespaces)
@@ -214,6 +227,7 @@ func (b *limitedReader) Read(p []byte) (int, error) {
 func (s *scraper) scrapeOrder(nodes []scrapeResult) []int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var first, last []int
 	for i, n := range nodes {
 		if s.failing[n.node] {
@@ -229,6 +243,7 @@ func (s *scraper) scrapeOrder(nodes []scrapeResult) []int {
 func (s *scraper) recordFailures(nodes []scrapeResult) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	before := s.failing
 	s.failing = map[string]bool{}
 	for _, n := range nodes {

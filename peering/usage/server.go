@@ -87,18 +87,22 @@ func New(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	tokens, err := newAuthenticator(reviews)
 	if err != nil {
 		return nil, fmt.Errorf("create token authenticator: %w", err)
 	}
+
 	client, err := kubeletClient(cfg.REST, cfg.InsecureKubelets)
 	if err != nil {
 		return nil, err
 	}
+
 	cert, err := httpserver.SelfSigned() // the API server's Service proxy does not verify certificates
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Server{
 		cfg: cfg, cert: cert, tokens: tokens, inflight: make(chan struct{}, maxInflightRequests),
 		scraper: &scraper{source: cfg.Source, client: client, interval: cfg.Interval, log: cfg.Log},
@@ -109,6 +113,7 @@ func New(cfg Config) (*Server, error) {
 	if s.listener, err = net.Listen("tcp", cfg.Address.String()); err != nil {
 		return nil, fmt.Errorf("listen for usage requests: %w", err)
 	}
+
 	return s, nil
 }
 
@@ -125,6 +130,7 @@ func (s *Server) Run(ctx context.Context) {
 	} else {
 		s.listen(ctx)
 	}
+
 	running.Wait()
 	utilnet.CloseIdleConnectionsFor(s.scraper.client.Transport)
 }
@@ -169,6 +175,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, ep endpoint) {
 		http.Error(w, denied.message, denied.status)
 		return
 	}
+
 	select {
 	case s.inflight <- struct{}{}: // acquired after authorization, so that only tenants can use up the limit
 		defer func() { <-s.inflight }()
@@ -176,10 +183,12 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, ep endpoint) {
 		http.Error(w, "too many concurrent requests: try again", http.StatusServiceUnavailable)
 		return
 	}
+
 	snap, err := s.scraper.get(r.Context(), s.runCtx, ep)
 	if err != nil {
 		return // the client disconnected
 	}
+
 	view := snap.viewFor(namespaces)
 	if view.failed > 0 && len(view.nodes) == 0 {
 		http.Error(w, fmt.Sprintf("none of the %d kubelets that run your pods responded", view.failed), http.StatusServiceUnavailable)
@@ -210,6 +219,7 @@ func (s *snapshot) viewFor(namespaces map[string]bool) tenantView {
 			view.nodes = append(view.nodes, n)
 		}
 	}
+
 	return view
 }
 
@@ -228,10 +238,12 @@ func (s *Server) writeResponse(w http.ResponseWriter, r *http.Request, ep endpoi
 	if view.failed > 0 {
 		h.Set(failedHeader, strconv.Itoa(view.failed))
 	}
+
 	h.Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	if ep == summaryEndpoint {
 		h.Set("Content-Type", "application/json")
 	}
+
 	h.Set("Vary", "Accept-Encoding")
 	var out io.Writer = w
 	if acceptsGzip(r.Header) {
@@ -240,6 +252,7 @@ func (s *Server) writeResponse(w http.ResponseWriter, r *http.Request, ep endpoi
 		defer func() { _ = z.Close() }()
 		out = z
 	}
+
 	buffered := bufio.NewWriterSize(out, 32<<10)
 	if err := view.write(buffered, ep, namespaces); err != nil {
 		return // the client disconnected
@@ -256,6 +269,7 @@ func (v tenantView) write(w io.Writer, ep endpoint, namespaces map[string]bool) 
 		}
 		return writeSummary(w, nodes, namespaces)
 	}
+
 	var pages []*page
 	for _, n := range v.nodes {
 		pages = append(pages, n.page)

@@ -53,10 +53,12 @@ func newFakeKubelet(t *testing.T, token string) *fakeKubelet {
 			case <-r.Context().Done():
 			}
 		}
+
 		if r.Header.Get("Authorization") != "Bearer "+token {
 			http.Error(w, "Unauthorized", http.StatusUnauthorized)
 			return
 		}
+
 		switch r.URL.Path {
 		case "/metrics/resource":
 			_, _ = io.WriteString(w,
@@ -68,6 +70,7 @@ func newFakeKubelet(t *testing.T, token string) *fakeKubelet {
 			http.NotFound(w, r)
 		}
 	}))
+
 	k.Config.ConnState = func(_ net.Conn, state http.ConnState) {
 		switch state {
 		case http.StateNew:
@@ -76,6 +79,7 @@ func newFakeKubelet(t *testing.T, token string) *fakeKubelet {
 			k.open.Add(-1)
 		}
 	}
+
 	k.StartTLS()
 	t.Cleanup(k.Close)
 	return k
@@ -141,6 +145,7 @@ func newServer(t *testing.T, source Source, k *fakeKubelet, interval time.Durati
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return &Server{
 		tokens: fakeAuthenticator{}, inflight: make(chan struct{}, maxInflightRequests), runCtx: t.Context(),
 		scraper: &scraper{source: source, client: client, interval: interval, log: zap.NewNop()},
@@ -167,6 +172,7 @@ func TestServer_ServesOwnPods(t *testing.T) {
 	if diff := cmp.Diff(want, w.Body.String()); w.Code != http.StatusOK || diff != "" {
 		t.Errorf("status %d (-want +got):\n%s", w.Code, diff)
 	}
+
 	scraped, err := strconv.ParseInt(w.Header().Get("Spillway-Scraped"), 10, 64)
 	if err != nil || scraped < before || scraped > time.Now().UnixMilli() || w.Header().Get("Spillway-Nodes-Failed") != "" {
 		t.Errorf("headers %v: %v", w.Header(), err)
@@ -178,6 +184,7 @@ func TestServer_ServesOwnPods(t *testing.T) {
 	if n := k.requests.Load(); n != 2 {
 		t.Errorf("%d kubelet requests within one interval, want one for each of 2 nodes", n)
 	}
+
 	w = doGet(t, s, "/v1/summary", tenantToken)
 	var got statsv1alpha1.Summary
 	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
@@ -217,11 +224,13 @@ func TestServer_Errors(t *testing.T) {
 			}
 		})
 	}
+
 	w := httptest.NewRecorder()
 	s.handler().ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v1/resource", nil))
 	if w.Code != http.StatusMethodNotAllowed {
 		t.Errorf("POST: %d", w.Code)
 	}
+
 	for _, values := range [][]string{{"Basic x"}, {"Bearer "}, {"Bearer x", "Bearer y"}} {
 		if _, ok := bearerToken(http.Header{tokenHeader: values}); ok {
 			t.Errorf("%q counts as a token", values)
@@ -255,6 +264,7 @@ func TestServer_OneScrape(t *testing.T) {
 		_, err := s.scraper.get(ctx, t.Context(), resourceEndpoint)
 		result <- err
 	}()
+
 	var clients sync.WaitGroup
 	for range 20 {
 		clients.Go(func() {
@@ -263,10 +273,12 @@ func TestServer_OneScrape(t *testing.T) {
 			}
 		})
 	}
+
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled client: %v", err)
 	}
+
 	close(k.hold)
 	clients.Wait()
 	if n := s.scraper.scrapes.Load(); n != 1 || k.requests.Load() != 1 {
@@ -281,6 +293,7 @@ func TestServer_NodeFails(t *testing.T) {
 	silent := k.node("silent")
 	silent.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown}}
 	s := newServer(t, &fakeSource{nodes: []*corev1.Node{k.node("one"), unauthorized.node("two"), silent}}, k, time.Hour)
+
 	w := doGet(t, s, "/v1/resource", tenantToken)
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "1.50 17") || w.Header().Get("Spillway-Nodes-Failed") != "2" {
 		t.Errorf("%d %v %q", w.Code, w.Header(), w.Body)
@@ -301,6 +314,7 @@ func TestServer_SnapshotExpires(t *testing.T) {
 			t.Error(what)
 		}
 	}
+
 	eventually("the kubelet is not scraped again", func() bool {
 		doGet(t, s, "/v1/resource", tenantToken)
 		return s.scraper.scrapes.Load() > 1
@@ -316,6 +330,7 @@ func TestServer_Run(t *testing.T) {
 			http.Error(w, "{}", http.StatusForbidden)
 			return
 		}
+
 		reviews.Add(1)
 		var review authenticationv1.TokenReview
 		_ = json.NewDecoder(r.Body).Decode(&review)
@@ -326,6 +341,7 @@ func TestServer_Run(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(review)
 	}))
 	t.Cleanup(api.Close)
+
 	k := newFakeKubelet(t, "own")
 	config := &rest.Config{Host: api.URL, BearerToken: "own"}
 	s, err := New(Config{
@@ -335,15 +351,18 @@ func TestServer_Run(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		s.Run(ctx)
 	}()
+
 	// as the API server does
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	defer client.CloseIdleConnections()
+
 	for i, token := range []string{"good", "good", "bad", "bad"} {
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("https://%s/v1/resource", s.Addr()), nil)
 		r.Header.Set(tokenHeader, "Bearer "+token)
@@ -351,6 +370,7 @@ func TestServer_Run(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		body, err := io.ReadAll(response.Body)
 		_ = response.Body.Close()
 		if want := i < 2; err != nil || (response.StatusCode == http.StatusOK) != want ||
@@ -358,12 +378,14 @@ func TestServer_Run(t *testing.T) {
 			t.Errorf("token %s: %s %q %v", token, response.Status, body, err)
 		}
 	}
+
 	if n := reviews.Load(); n != 2 {
 		t.Errorf("%d reviews of two tokens", n)
 	}
 	if k.open.Load() == 0 {
 		t.Error("no connection to the kubelet is kept for reuse")
 	}
+
 	cancel()
 	<-done
 	err = wait.PollUntilContextTimeout(t.Context(), time.Millisecond, 10*time.Second, true,
@@ -382,6 +404,7 @@ func TestEnsureService(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.listener.Close() }()
+
 	s.cfg.Client = client
 	for i, row := range []struct {
 		pod    string
@@ -392,16 +415,19 @@ func TestEnsureService(t *testing.T) {
 		if err := s.ensureService(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		writes := 0
 		for _, a := range client.Actions() {
 			if a.GetVerb() != "get" {
 				writes++
 			}
 		}
+
 		if writes != row.writes {
 			t.Errorf("round %d: %d writes, want %d: %v", i, writes, row.writes, client.Actions())
 		}
 	}
+
 	endpoints, err := client.CoreV1().Endpoints(v1alpha1.SystemNamespace).Get(t.Context(), "spillway-usage", metav1.GetOptions{})
 	if err != nil || len(endpoints.Subsets) != 1 || len(endpoints.Subsets[0].Addresses) != 1 ||
 		endpoints.Subsets[0].Addresses[0].TargetRef.Name != "two" ||
@@ -418,6 +444,7 @@ func TestTargets(t *testing.T) {
 		change(n)
 		return n
 	}
+
 	nodes := []*corev1.Node{
 		node("real", func(*corev1.Node) {}),
 		node("peer", func(n *corev1.Node) { n.Labels = map[string]string{v1alpha1.LabelPeer: "x"} }),
@@ -426,14 +453,17 @@ func TestTargets(t *testing.T) {
 		node("no port", func(n *corev1.Node) { n.Status.DaemonEndpoints = corev1.NodeDaemonEndpoints{} }),
 		node("idle", func(*corev1.Node) {}),
 	}
+
 	tenants := map[string]map[string]bool{}
 	for _, n := range nodes[:5] {
 		tenants[n.Name] = set("shop-1")
 	}
+
 	var got []string
 	for _, target := range targets(nodes, tenants) {
 		got = append(got, target.node+" "+target.addr.String())
 	}
+
 	if diff := cmp.Diff([]string{"no port invalid AddrPort", "real [fd00::1]:10250"}, got); diff != "" {
 		t.Errorf("targets (-want +got):\n%s", diff)
 	}

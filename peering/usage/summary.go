@@ -23,6 +23,7 @@ func readSummary(in io.Reader, wanted map[string]bool) ([]podStats, error) {
 	if err := json.NewDecoder(in).Decode(&summary); err != nil {
 		return nil, fmt.Errorf("read summary: %w", err)
 	}
+
 	var kept []podStats
 	for _, raw := range summary.Pods {
 		namespace, err := podNamespace(raw)
@@ -32,12 +33,14 @@ func readSummary(in io.Reader, wanted map[string]bool) ([]podStats, error) {
 		if !wanted[namespace] {
 			continue
 		}
+
 		var compact bytes.Buffer
 		if err := json.Compact(&compact, raw); err != nil {
 			return nil, fmt.Errorf("read summary: %w", err)
 		}
 		kept = append(kept, podStats{namespace: namespace, raw: bytes.Clone(compact.Bytes())})
 	}
+
 	return kept, nil
 }
 
@@ -48,6 +51,7 @@ func podNamespace(raw json.RawMessage) (string, error) {
 	if _, err := d.Token(); err != nil {
 		return "", err
 	}
+
 	for d.More() {
 		key, err := d.Token()
 		if err != nil {
@@ -58,11 +62,13 @@ func podNamespace(raw json.RawMessage) (string, error) {
 			err := d.Decode(&ref)
 			return ref.Namespace, err
 		}
+
 		var skipped json.RawMessage
 		if err := d.Decode(&skipped); err != nil {
 			return "", err
 		}
 	}
+
 	return "", nil
 }
 
@@ -75,6 +81,7 @@ func writeSummary(w io.Writer, nodes [][]podStats, namespaces map[string]bool) e
 	if _, err := fmt.Fprintf(w, `{"node":%s,"pods":[`, head); err != nil {
 		return err
 	}
+
 	separator := ""
 	for _, pods := range nodes {
 		for _, pod := range pods {
@@ -90,6 +97,7 @@ func writeSummary(w io.Writer, nodes [][]podStats, namespaces map[string]bool) e
 			separator = ","
 		}
 	}
+
 	_, err = io.WriteString(w, "]}\n")
 	return err
 }

@@ -39,6 +39,7 @@ func targets(nodes []*corev1.Node, tenants map[string]map[string]bool) []target 
 		}
 		out = append(out, t)
 	}
+
 	slices.SortFunc(out, func(a, b target) int { return cmp.Compare(a.node, b.node) })
 	return out
 }

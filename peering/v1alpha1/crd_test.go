@@ -65,10 +65,12 @@ func newSchema(t *testing.T, file string) crdSchema {
 	if props == nil {
 		t.Fatalf("%s has no schema", file)
 	}
+
 	structural, err := structuralschema.NewStructural(props.OpenAPIV3Schema)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	openAPI, _, err := validation.NewSchemaValidator(props.OpenAPIV3Schema)
 	if err != nil {
 		t.Fatal(err)
@@ -82,10 +84,12 @@ func loadCRD(t *testing.T, file string) *apiextensions.CustomResourceDefinition 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var external apiextensionsv1.CustomResourceDefinition
 	if err := yaml.UnmarshalStrict(data, &external); err != nil {
 		t.Fatal(err)
 	}
+
 	apiextensionsv1.SetObjectDefaults_CustomResourceDefinition(&external)
 	var crd apiextensions.CustomResourceDefinition
 	if err := apiextensionsv1.Convert_v1_CustomResourceDefinition_To_apiextensions_CustomResourceDefinition(&external, &crd, nil); err != nil {
@@ -101,10 +105,12 @@ func (s crdSchema) defaulted(t *testing.T, p any) map[string]any {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var object map[string]any
 	if err := json.Unmarshal(data, &object); err != nil {
 		t.Fatal(err)
 	}
+
 	defaulting.Default(object, s.structural)
 	return object
 }
@@ -120,6 +126,7 @@ func (s crdSchema) validate(t *testing.T, object, old map[string]any) []string {
 		oldObject = old
 		errs = validation.ValidateCustomResourceUpdate(nil, object, old, s.openAPI)
 	}
+
 	celErrs, _ := s.rules.Validate(t.Context(), nil, s.structural, object, oldObject, celconfig.RuntimeCELCostBudget)
 	return errorMessages(append(errs, celErrs...))
 }

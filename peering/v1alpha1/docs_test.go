@@ -27,6 +27,7 @@ func TestDocs_ExamplesAreAccepted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, manifest := range manifests(file, string(text)) {
 			kind, violations := validateManifest(t, schemas, manifest)
 			for _, violation := range violations {
@@ -35,6 +36,7 @@ func TestDocs_ExamplesAreAccepted(t *testing.T) {
 			seen[kind] = true
 		}
 	}
+
 	for _, kind := range []string{"Peering", "OffloadPolicy", "Migration", "StatefulSet"} {
 		if !seen[kind] {
 			t.Errorf("found no example of %s", kind)
@@ -104,6 +106,7 @@ func manifests(file, text string) []string {
 			blocks = append(blocks, match[1])
 		}
 	}
+
 	var documents []string
 	for _, block := range blocks {
 		documents = append(documents, strings.Split(block, "\n---\n")...)
@@ -118,10 +121,12 @@ func validateManifest(t *testing.T, schemas map[schema.GroupVersionKind]crdSchem
 	if err := yaml.UnmarshalStrict([]byte(manifest), &object.Object); err != nil {
 		return "", []string{err.Error()}
 	}
+
 	gvk := object.GroupVersionKind()
 	if gvk.Kind == "" || gvk.Version == "" || object.GetName() == "" {
 		return "", []string{"an example needs apiVersion, kind and a name; mark a block of chart values `yaml values`"}
 	}
+
 	if s, found := schemas[gvk]; found {
 		defaulted := s.defaulted(t, object.Object)
 		for _, path := range pruning.PruneWithOptions(defaulted, s.structural, true,
@@ -130,10 +135,12 @@ func validateManifest(t *testing.T, schemas map[schema.GroupVersionKind]crdSchem
 		}
 		return gvk.Kind, append(violations, s.validate(t, defaulted, nil)...)
 	}
+
 	// This module does not have the CRDs of these projects, so only the syntax is checked.
 	if slices.Contains([]string{"argoproj.io", "helm.toolkit.fluxcd.io", "kueue.x-k8s.io"}, gvk.Group) {
 		return gvk.Kind, nil
 	}
+
 	decoder := serializer.NewCodecFactory(scheme.Scheme, serializer.EnableStrict).UniversalDeserializer()
 	if _, _, err := decoder.Decode([]byte(manifest), nil, nil); err != nil {
 		violations = append(violations, err.Error())

@@ -58,11 +58,13 @@ func TestDurations(t *testing.T) {
 				if err := unstructured.SetNestedField(object, text, strings.Split(name, ".")...); err != nil {
 					t.Fatal(err)
 				}
+
 				got, err := time.ParseDuration(text)
 				errs := row.schema.validate(t, object, nil)
 				if valid := err == nil && got >= row.minimum; valid != (len(errs) == 0) {
 					t.Errorf("%q: ParseDuration returned %s, %v; validation returned %q", text, got, err, errs)
 				}
+
 				for _, message := range errs {
 					if !strings.HasPrefix(message, name+": ") || !strings.Contains(message, " must be a duration such as ") {
 						t.Errorf("%q: the error lacks the field or an example: %s", text, message)
@@ -81,6 +83,7 @@ func TestDurations_Ratcheting(t *testing.T) {
 	if err := unstructured.SetNestedField(stored, "1d", "spec", "burst", "after"); err != nil {
 		t.Fatal(err)
 	}
+
 	changed := (&unstructured.Unstructured{Object: stored}).DeepCopy().Object
 	if err := unstructured.SetNestedField(changed, "Evict", "spec", "misfits"); err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ func ExampleAddToScheme() {
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		panic(err)
 	}
+
 	policy := &v1alpha1.OffloadPolicy{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
 		Spec:       v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "cloud"}}},

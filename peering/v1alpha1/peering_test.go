@@ -349,6 +349,7 @@ func TestPeering_Defaults(t *testing.T) {
 	p := validPeering()
 	p.Spec.Share = &Share{}
 	var got Peering
+
 	data, err := json.Marshal(schema.defaulted(t, p))
 	if err != nil {
 		t.Fatal(err)
@@ -356,6 +357,7 @@ func TestPeering_Defaults(t *testing.T) {
 	if err := json.Unmarshal(data, &got); err != nil {
 		t.Fatal(err)
 	}
+
 	want := &Share{Percent: 100, PodSecurity: PodSecurityBaseline, NamespaceNames: NamespaceNamesSuffixed}
 	if diff := cmp.Diff(want, got.Spec.Share); diff != "" {
 		t.Errorf("an empty share (-want +got):\n%s", diff)

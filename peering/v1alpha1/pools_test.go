@@ -134,12 +134,14 @@ func TestPeering_Pools(t *testing.T) {
 			}
 		}
 	}
+
 	nodeName := func(length, n int) func(*Peering) {
 		return func(p *Peering) {
 			pools(n)(p)
 			p.Spec.Borrow.NodeName = strings.Repeat("a", length)
 		}
 	}
+
 	for name, row := range map[string]struct {
 		edit func(*Peering)
 		want []string

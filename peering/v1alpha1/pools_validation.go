@@ -63,6 +63,7 @@ func validatePoolSelector(selector map[string]string) string {
 	case len(selector) > maxPoolLabels:
 		return fmt.Sprintf("nodeSelector has %d labels: keep at most %d", len(selector), maxPoolLabels)
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(selector)) {
 		if !isLabel(key, selector[key]) {
 			return fmt.Sprintf("nodeSelector has the invalid label %.100q: copy a label of the pool's nodes", key+"="+selector[key])
@@ -79,6 +80,7 @@ func validatePoolTaints(taints []string) string {
 	if len(taints) > maxPoolTaints {
 		return fmt.Sprintf("taints has %d entries: keep at most %d", len(taints), maxPoolTaints)
 	}
+
 	for _, taint := range taints {
 		key, value, _ := strings.Cut(taint, "=")
 		switch domain, _, prefixed := strings.Cut(key, "/"); {
@@ -88,6 +90,7 @@ func validatePoolTaints(taints []string) string {
 			return fmt.Sprintf("the taint %s is reserved for Kubernetes or Spillway: remove it from taints", key)
 		}
 	}
+
 	return ""
 }
 
@@ -98,6 +101,7 @@ func validatePoolGrowth(g *PoolGrowth) string {
 	if message := cmp.Or(validatePoolResources("upTo", g.UpTo), validatePoolResources("nodeSize", g.NodeSize)); message != "" {
 		return message
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(g.NodeSize)) {
 		size := g.NodeSize[name]
 		switch limit, listed := g.UpTo[name]; {
@@ -108,6 +112,7 @@ func validatePoolGrowth(g *PoolGrowth) string {
 			return fmt.Sprintf("grows.nodeSize lists %s, but grows.upTo does not: add it to upTo", name)
 		}
 	}
+
 	if timeout := g.Timeout(); timeout < time.Second || timeout > time.Hour {
 		return "grows.startsWithin must be a duration from 1s to 1h, such as 90s or 10m"
 	}
@@ -120,9 +125,11 @@ func validatePoolResources(field string, list corev1.ResourceList) string {
 			return fmt.Sprintf("grows.%s lacks %s: list both cpu and memory", field, name)
 		}
 	}
+
 	if len(list) > maxPoolResources {
 		return fmt.Sprintf("grows.%s has %d resources: keep at most %d", field, len(list), maxPoolResources)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(list)) {
 		switch q := list[name]; {
 		case !isNodeResource(name):
@@ -132,6 +139,7 @@ func validatePoolResources(field string, list corev1.ResourceList) string {
 			return fmt.Sprintf("grows.%s has %s %s: use a value from 0 to 256Ti", field, q.String(), name)
 		}
 	}
+
 	return ""
 }
 
@@ -150,6 +158,7 @@ func validatePoolOrder(pool SharedPool, before []SharedPool) string {
 	if len(before) >= MaxPools {
 		return fmt.Sprintf("a share has at most %d pools: merge similar pools, or remove some", MaxPools)
 	}
+
 	for _, other := range before {
 		switch {
 		case other.Name == pool.Name:
@@ -159,5 +168,6 @@ func validatePoolOrder(pool SharedPool, before []SharedPool) string {
 				"or change a nodeSelector", other.Name)
 		}
 	}
+
 	return ""
 }

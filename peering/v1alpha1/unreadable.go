@@ -26,10 +26,12 @@ func SetUnreadable(o metav1.Object, fields map[string]string) error {
 	if err != nil {
 		return err
 	}
+
 	annotations := maps.Clone(o.GetAnnotations())
 	if annotations == nil {
 		annotations = map[string]string{}
 	}
+
 	annotations[annotationUnreadable] = string(text)
 	o.SetAnnotations(annotations)
 	return nil
@@ -42,10 +44,12 @@ func Unreadable(o metav1.Object, path string) string {
 	if !ok {
 		return ""
 	}
+
 	fields := map[string]string{}
 	if json.Unmarshal([]byte(text), &fields) != nil {
 		return "" // unreachable: only SetUnreadable writes the annotation
 	}
+
 	var out []string
 	for _, field := range slices.Sorted(maps.Keys(fields)) {
 		if rest, below := strings.CutPrefix(field, path); below && (path == "" || rest == "" || rest[0] == '.' || rest[0] == '[') {

@@ -31,11 +31,13 @@ func TestVolumeTransfer(t *testing.T) {
 			t.Spec.Reverts = name
 		}
 	}
+
 	const (
 		direction = "spec: set exactly one of from and to: volumes move between home and a peer"
 		reverts   = "spec: set reverts if, and only if, method is OverwriteRetained or DiscardWrites"
 		immutable = "spec: namespace, workload, pvcs, from, to, method and reverts are immutable: create another VolumeTransfer"
 	)
+
 	for name, row := range map[string]struct {
 		before, after func(*vt)
 		want          string

@@ -61,6 +61,7 @@ func openServiceEndpoints(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []
 			}
 		}
 	}
+
 	return anyPort, ports
 }
 
@@ -88,6 +89,7 @@ func (s *Snapshot) localEndpoints(node string, slice *discoveryv1.EndpointSlice)
 			}
 		}
 	}
+
 	return out
 }
 

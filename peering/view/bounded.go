@@ -43,16 +43,19 @@ func (b *budget) set(key types.NamespacedName, size int) bool {
 		b.sizes = map[types.NamespacedName]int{}
 		b.namespaces = map[string]int{}
 	}
+
 	before := b.sizes[key]
 	used := b.namespaces[key.Namespace] - before
 	b.total -= before
 	delete(b.sizes, key)
+
 	fits := size <= before || used+size <= reservedBytes || (used+size <= maxNamespaceBytes && b.total+size <= maxCacheBytes)
 	if fits && size > 0 {
 		b.sizes[key] = size
 		b.total = b.total + size
 		used = used + size
 	}
+
 	b.namespaces[key.Namespace] = used
 	if used == 0 {
 		delete(b.namespaces, key.Namespace)
@@ -97,6 +100,7 @@ func (c *boundedCache[T]) run(ctx context.Context) {
 					Factor: 2, Jitter: 0.5},
 			}).RunWithContext(watchCtx)
 		})
+
 		// fails only when ctx is done
 		_ = wait.PollUntilContextCancel(ctx, relistInterval, false, func(context.Context) (bool, error) { return c.takeRefused(), nil })
 		stop()
@@ -165,9 +169,11 @@ func (c *boundedCache[T]) store(o T, size int) bool {
 		}
 		return had
 	}
+
 	if c.objects[namespace] == nil {
 		c.objects[namespace] = map[string]T{}
 	}
+
 	c.objects[namespace][name] = o
 	return !had || !sameContent(before, o)
 }
@@ -195,10 +201,12 @@ func (c *boundedCache[T]) Replace(objs []any, _ string) error {
 	c.stored = budget{}
 	c.listing = budget{}
 	c.synced = true
+
 	for _, obj := range objs {
 		c.store(obj.(T), c.trim(obj.(T)))
 	}
 	c.mu.Unlock()
+
 	c.changed()
 	return nil
 }
@@ -211,9 +219,11 @@ func (c *boundedCache[T]) Transformer() cache.TransformFunc {
 		size := c.trim(o)
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		if c.admit(&c.listing, o, size) {
 			return o, nil
 		}
+
 		stub := c.empty()
 		stub.SetNamespace(o.GetNamespace())
 		stub.SetName(o.GetName())

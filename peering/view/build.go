@@ -43,20 +43,24 @@ func build(in input) Snapshot {
 			s.Nodes[i].PodCIDRs = podnet.Parse(in.podCIDRs[s.Nodes[i].Name])
 		}
 	}
+
 	tunnels := slices.DeleteFunc(slices.Clone(in.peerings), func(p *v1alpha1.Peering) bool { return !hasTunnel(p) })
 	if len(tunnels) == 0 {
 		return s
 	}
+
 	slices.SortFunc(tunnels, func(a, b *v1alpha1.Peering) int { return cmp.Compare(a.Name, b.Name) })
 	s.Gossip = in.secrets.Gossip()
 	if isGateway(in.self, in.nodes) {
 		s.Keys = in.secrets.Private()
 	}
+
 	first := tunnels[0].Status
 	s.ClusterID = first.ClusterID
 	for _, p := range tunnels {
 		s.Slots = max(s.Slots, len(p.Status.Tunnel.Local.Gateways))
 	}
+
 	s.setLocalCIDRs(first.Tunnel.Local.Ranges)
 	s.APIEndpoints = apiEndpoints(in.apiSlices)
 	s.DNS = dnsUpstreams(tunnels, in.dns)
@@ -68,6 +72,7 @@ func build(in input) Snapshot {
 			s.NodeIPs = nodeIPs(in.nodes)
 		}
 	}
+
 	s.dropConflictingServices()
 	s.dropTransitAliases()
 	return s
@@ -93,6 +98,7 @@ func realNodes(nodes []*corev1.Node) []Node {
 		if _, virtual := n.Labels[v1alpha1.LabelPeer]; virtual {
 			continue
 		}
+
 		node := Node{Name: n.Name}
 		_, node.Gateway = n.Labels[v1alpha1.LabelGateway]
 		for _, a := range n.Status.Addresses {
@@ -102,15 +108,18 @@ func realNodes(nodes []*corev1.Node) []Node {
 				node.Addrs = append(node.Addrs, addr)
 			}
 		}
+
 		for _, cidr := range n.Spec.PodCIDRs {
 			if p, err := netip.ParsePrefix(cidr); err == nil {
 				node.PodCIDRs = append(node.PodCIDRs, p.Masked())
 			}
 		}
+
 		if len(node.Addrs) > 0 {
 			out = append(out, node)
 		}
 	}
+
 	slices.SortFunc(out, func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
@@ -121,6 +130,7 @@ func (s *Snapshot) setLocalCIDRs(ranges []v1alpha1.NetworkRange) {
 		if err != nil {
 			continue
 		}
+
 		switch r.Kind {
 		case v1alpha1.RangePods:
 			s.Pods = append(s.Pods, p)
@@ -144,6 +154,7 @@ func apiEndpoints(apiSlices []*discoveryv1.EndpointSlice) []netip.AddrPort {
 				port = *p.Port
 			}
 		}
+
 		for _, e := range slice.Endpoints {
 			for _, a := range e.Addresses {
 				if addr, err := netip.ParseAddr(a); err == nil && port > 0 {
@@ -152,6 +163,7 @@ func apiEndpoints(apiSlices []*discoveryv1.EndpointSlice) []netip.AddrPort {
 			}
 		}
 	}
+
 	slices.SortFunc(out, netip.AddrPort.Compare)
 	return slices.Compact(out)
 }
@@ -163,22 +175,26 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 	if peer.Exchanges && peer.Guarded {
 		peer.Offered, peer.Offers = importedEndpoints(p, in)
 	}
+
 	peer.Lost = peer.Exchanges && network.IsTunnelDown(p.Status.Conditions)
 	if peer.Shares {
 		peer.Namespaces, peer.Twins = tenantPods(p, in.pods)
 		peer.Services = serviceAddresses(peer.Namespaces, in.tenantServices)
 	}
+
 	local := p.Status.Tunnel.Local
 	remote := p.Spec.Tunnel.Remote
 	if remote == nil {
 		return peer
 	}
+
 	for k, g := range network.RemoteGateways(p) {
 		slot := PeerSlot{PublicKey: g.PublicKey, NextPublicKey: g.NextPublicKey,
 			UDP: s.externalEndpoints(g.Endpoints), TLS: s.externalEndpoints(g.TLSEndpoints)}
 		slot.OurEndpoints = k < len(local.Gateways) && len(local.Gateways[k].Endpoints) > 0
 		peer.Slots = append(peer.Slots, slot)
 	}
+
 	peer.Remote = slices.DeleteFunc(network.PeerAliases(&p.Spec),
 		func(a address.Alias) bool { return !slices.Contains(local.SeenRanges, a.Range.String()) })
 	peer.SampleNodes = network.Addrs(remote.SampleNodes)
@@ -187,6 +203,7 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 			peer.SamplePods = append(peer.SamplePods, SamplePod{addrs[0], addrs[1]})
 		}
 	}
+
 	peer.Local = slices.DeleteFunc(network.RoutableAliases(p, in.peerings), func(a address.Alias) bool {
 		return !slices.ContainsFunc(local.Ranges, func(r v1alpha1.NetworkRange) bool { return r.CIDR == a.Range.String() })
 	})
@@ -197,6 +214,7 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 	peer.Networks = homeNetworks(p)
 	peer.Zones = local.DNSZones
 	peer.setTenantNetworks(p, in)
+
 	for _, path := range p.Status.Tunnel.Paths {
 		if path.Up && path.MTU > 0 && (peer.MTU == 0 || int(path.MTU) < peer.MTU) {
 			peer.MTU = int(path.MTU)

@@ -145,6 +145,7 @@ func TestBuild(t *testing.T) {
 			want := exampleSnapshot()
 			row.edit(&in)
 			row.want(&want)
+
 			compare := []cmp.Option{cmpopts.EquateEmpty(), cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
 				cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }),
 				cmp.Comparer(func(a, b netip.AddrPort) bool { return a == b })}
@@ -176,6 +177,7 @@ func exampleInput() input {
 			}},
 		}
 	}
+
 	return input{
 		self: "worker-1",
 		peerings: []*v1alpha1.Peering{{

@@ -18,6 +18,7 @@ func TestBuild_ConflictingAliases(t *testing.T) {
 	newer := older.DeepCopy()
 	newer.Name = "east"
 	newer.CreationTimestamp = metav1.Now()
+
 	remote := newer.Spec.Tunnel.Remote
 	remote.Aliases[0].Range = "10.2.0.0/16"
 	remote.SeenRanges = []string{"10.2.0.0/16"}

@@ -37,6 +37,7 @@ func TestBuild_EndpointsWithoutNodeName(t *testing.T) {
 				in.peerings[0].Status.Tunnel.PodSource = string(podnet.Calico)
 				in.podCIDRs = map[string]string{"worker-2": "10.1.7.0/26"}
 			}
+
 			got := build(trimmed(in)).Peers[0]
 			if fmt.Sprint(got.Ports) != row.ports || fmt.Sprint(got.Doors) != row.external {
 				t.Errorf("%s: ports %v and external ports %v, want %s and %s", name, got.Ports, got.Doors, row.ports, row.external)
@@ -53,6 +54,7 @@ func TestBuild_ShortcutToCustomEndpoints(t *testing.T) {
 	pods := exampleSnapshot().Pods[0]
 	far.Name = "far"
 	far.Spec.ClusterID = "id-far"
+
 	home := far.DeepCopy()
 	home.Name = "home"
 	home.Spec.ClusterID = "id-home"
@@ -64,6 +66,7 @@ func TestBuild_ShortcutToCustomEndpoints(t *testing.T) {
 		// home's alias of this cluster's pod CIDR
 		{CIDR: "100.99.0.0/16", Kind: v1alpha1.RangeNodes, StandsFor: network.CIDRDigest("id-east", pods)},
 	}
+
 	home.Status.Tenant = &v1alpha1.Tenant{Namespaces: []v1alpha1.TenantNamespace{{Name: "shop", RemoteName: "shop-1f2e"}}}
 	far.Spec.Tunnel.Remote.Shortcuts = []v1alpha1.Shortcut{{Range: pods.String(), As: "100.91.0.0/16",
 		Tenant: network.CIDRDigest("id-home", pods)}}
@@ -71,12 +74,14 @@ func TestBuild_ShortcutToCustomEndpoints(t *testing.T) {
 	in.peerings = append(in.peerings, home)
 	in.pods = append(in.pods, &corev1.Pod{Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.1.1.6"}}}})
 	in.pods[0].Namespace = "shop-1f2e"
+
 	in.tenantSlices = []*discoveryv1.EndpointSlice{{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop-1f2e",
 			Labels: map[string]string{v1alpha1.LabelOrigin: "id-home", v1alpha1.LabelCustomEndpoints: "true"}},
 		Ports:     []discoveryv1.EndpointPort{{Port: new(int32(5432))}},
 		Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"100.92.1.5"}}, {Addresses: []string{"100.92.1.6"}}},
 	}}
+
 	if got := build(trimmed(in)).Peers[0].Opened; len(got) != 1 || fmt.Sprint(got[0].Ports) != "[{10.1.1.5 6 5432}]" {
 		t.Errorf("inbound shortcuts %v, want port 5432 of the tenant's pod", got)
 	}

@@ -85,6 +85,7 @@ func importedEndpoints(p *v1alpha1.Peering, in input) (anyPort []netip.Addr, por
 		if slice.Labels[mcs.LabelSourceCluster] != clusterset.Name(p.Spec.ClusterID) || !mayExchange(p, slice, in.peerings) {
 			continue
 		}
+
 		for _, e := range slice.Endpoints {
 			for _, text := range e.Addresses {
 				if a, err := netip.ParseAddr(text); err == nil {
@@ -93,6 +94,7 @@ func importedEndpoints(p *v1alpha1.Peering, in input) (anyPort []netip.Addr, por
 			}
 		}
 	}
+
 	slices.SortFunc(anyPort, netip.Addr.Compare)
 	return slices.Compact(anyPort), sortedPorts(ports)
 }

@@ -41,11 +41,13 @@ func TestBuild_OwnExportDecidesPorts(t *testing.T) {
 					Ports: []mcs.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80}},
 				}
 			}
+
 			local := export(row.local, 2000)
 			local.Slices = []clusterset.Slice{{
 				Name: "web-1", AddressType: discoveryv1.AddressTypeIPv4, Ports: row.slicePorts,
 				Endpoints: []discoveryv1.Endpoint{{Addresses: []string{pod.String()}, NodeName: ptr.To("worker-1")}},
 			}}
+
 			merged := clusterset.Merge([]clusterset.ClusterExport{{Cluster: "id-east", Export: local},
 				{Cluster: "id-west", Export: export(row.remote, 1000)}})
 			written := merged.EndpointSlices(merged.ServiceImport(nil), "id-east", "west")

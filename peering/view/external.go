@@ -22,10 +22,12 @@ func externalPorts(p *v1alpha1.Peering, in input, accepted []address.Alias, node
 	if len(all) == 0 {
 		return nil
 	}
+
 	virtual := map[string]bool{}
 	for _, n := range in.nodes {
 		virtual[n.Name] = n.Labels[v1alpha1.LabelPeer] != ""
 	}
+
 	var out []AllowedPort
 	for _, slice := range all {
 		if slice.AddressType == discoveryv1.AddressTypeFQDN || slice.Labels[v1alpha1.LabelOrigin] != "" ||
@@ -33,6 +35,7 @@ func externalPorts(p *v1alpha1.Peering, in input, accepted []address.Alias, node
 			(slice.Namespace == metav1.NamespaceDefault && slice.Labels[discoveryv1.LabelServiceName] == "kubernetes") {
 			continue
 		}
+
 		for _, a := range externalAddrs(slice, accepted, virtual) {
 			// otherwise the pod's node allows it
 			if !slices.ContainsFunc(nodes, func(n Node) bool { return n.inPodCIDRs(a) }) {
@@ -40,6 +43,7 @@ func externalPorts(p *v1alpha1.Peering, in input, accepted []address.Alias, node
 			}
 		}
 	}
+
 	return sortedPorts(out)
 }
 
@@ -58,6 +62,7 @@ func externalAddrs(slice *discoveryv1.EndpointSlice, accepted []address.Alias, v
 			}
 		}
 	}
+
 	return out
 }
 

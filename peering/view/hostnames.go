@@ -45,6 +45,7 @@ func (h *Hostnames) Run(ctx context.Context, client kubernetes.Interface) {
 func (h *Hostnames) Lookup(hash string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.stale.Swap(false) {
 		h.byHash = map[string]string{}
 		for _, s := range h.slices.list() {
@@ -54,6 +55,7 @@ func (h *Hostnames) Lookup(hash string) string {
 			}
 		}
 	}
+
 	return h.byHash[hash]
 }
 
@@ -65,6 +67,7 @@ func trimHostnames(s *discoveryv1.EndpointSlice) int {
 			endpoints = append(endpoints, discoveryv1.Endpoint{Hostname: e.Hostname})
 		}
 	}
+
 	*s = discoveryv1.EndpointSlice{ObjectMeta: trimMeta(&s.ObjectMeta, v1alpha1.LabelHostnamesOf), Endpoints: endpoints}
 	if len(endpoints) == 0 || len(validation.IsDNS1123Label(s.Labels[v1alpha1.LabelHostnamesOf])) > 0 {
 		return 0

@@ -24,12 +24,14 @@ func TestHostnames(t *testing.T) {
 				Endpoints: []discoveryv1.Endpoint{{Hostname: ptr.To("db-0")}, {}},
 			}
 		}
+
 		client := informertest.NewClientset(slice("east"), slice("west"), slice("no.label"))
 		h := NewHostnames(nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()
 		defer cancel()
+
 		running.Go(func() { h.Run(ctx, client) })
 		check := func(want map[string]string) {
 			t.Helper()
@@ -40,6 +42,7 @@ func TestHostnames(t *testing.T) {
 				}
 			}
 		}
+
 		check(map[string]string{"east": "db-0.east", "west": "db-0.west", "no.label": "", "north": ""})
 		if err := client.DiscoveryV1().EndpointSlices("shop").Delete(ctx, "west", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)

@@ -126,6 +126,7 @@ func withCredentials[T any](ctx context.Context, r *keyReader, call func(kuberne
 		}
 		return got, err
 	}
+
 	var zero T
 	if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) { // an older chart lacks the ServiceAccount
 		if got, ownErr := call(r.cfg.Client); ownErr == nil {
@@ -146,24 +147,29 @@ func (r *keyReader) resetToken() {
 func (r *keyReader) gatewayClient(ctx context.Context) (kubernetes.Interface, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	now := time.Now()
 	if r.gateway != nil && now.Before(r.renewAt) {
 		return r.gateway, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, gatewayTokenTimeout)
 	defer cancel()
+
 	seconds := int64(gatewayTokenSeconds)
 	token, err := r.cfg.Client.CoreV1().ServiceAccounts(v1alpha1.AgentNamespace).CreateToken(ctx, v1alpha1.GatewayAccount,
 		&authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &seconds}}, metav1.CreateOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("request token for ServiceAccount %s/%s: %w", v1alpha1.AgentNamespace, v1alpha1.GatewayAccount, err)
 	}
+
 	config := rest.AnonymousClientConfig(r.cfg.REST)
 	config.BearerToken = token.Status.Token
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("create client for the gateway keys: %w", err)
 	}
+
 	r.gateway = client
 	r.renewAt = now.Add(token.Status.ExpirationTimestamp.Sub(now) * 4 / 5)
 	return r.gateway, nil

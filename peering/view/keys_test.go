@@ -30,6 +30,7 @@ type fakeAPIServer struct {
 func (a *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	user := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	w.Header().Set("Content-Type", "application/json")
 	switch {
@@ -64,11 +65,13 @@ func TestKeyReader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			server := httptest.NewServer(row.api)
 			defer server.Close()
+
 			config := &rest.Config{Host: server.URL, BearerToken: "agent"}
 			client, err := kubernetes.NewForConfig(config)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			reader := newKeyReader(Config{REST: config, Client: client})
 			for range 2 {
 				list, err := reader.ListWithContext(t.Context(), metav1.ListOptions{})
@@ -82,6 +85,7 @@ func TestKeyReader(t *testing.T) {
 					reader.renewAt = time.Now()
 				}
 			}
+
 			if got := strings.Join(row.api.readBy, " "); got != row.read || row.api.tokens != row.tokens {
 				t.Errorf("read by %q with %d tokens, want %q with %d", got, row.api.tokens, row.read, row.tokens)
 			}
@@ -95,11 +99,13 @@ func TestSlotKeys(t *testing.T) {
 	api := &fakeAPIServer{gateway: true, readers: "gateway", tokenTTL: time.Hour}
 	server := httptest.NewServer(api)
 	defer server.Close()
+
 	config := &rest.Config{Host: server.URL, BearerToken: "agent"}
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	changed := make(chan struct{}, 100)
 	keys := newSlotKeys(Config{REST: config, Client: client, Changed: func() { changed <- struct{}{} }})
 	var mu sync.Mutex
@@ -110,6 +116,7 @@ func TestSlotKeys(t *testing.T) {
 		mu.Unlock()
 		keys.wake()
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -120,6 +127,7 @@ func TestSlotKeys(t *testing.T) {
 			return needed
 		})
 	}()
+
 	for range 2 {
 		setNeeded(true)
 		select {
@@ -127,9 +135,11 @@ func TestSlotKeys(t *testing.T) {
 		case <-time.After(30 * time.Second):
 			t.Fatal("timed out waiting for the keys")
 		}
+
 		if _, ok := keys.secrets.Load().Get("", v1alpha1.GatewaySecret); !ok {
 			t.Error("the keys are missing from the cache")
 		}
+
 		setNeeded(false)
 		for deadline := time.After(30 * time.Second); keys.secrets.Load() != nil; {
 			select {
@@ -139,6 +149,7 @@ func TestSlotKeys(t *testing.T) {
 			}
 		}
 	}
+
 	cancel()
 	<-done
 	if api.tokens != 2 {

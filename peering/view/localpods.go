@@ -75,13 +75,16 @@ func nonTenantPodIPs(p *v1alpha1.Peering, in input) []netip.Addr {
 	if !isProviderOnly(p) || p.Status.Tenant == nil {
 		return nil
 	}
+
 	allowedNamespaces := map[string]bool{}
 	for _, ns := range p.Status.Tenant.Namespaces {
 		allowedNamespaces[ns.RemoteName] = true
 	}
+
 	for _, name := range networkNamespaces(p) {
 		allowedNamespaces[name] = true
 	}
+
 	if class := p.Spec.Share.IngressClassName; class != "" {
 		found := false
 		for _, ns := range in.ingressNamespaces {
@@ -90,16 +93,19 @@ func nonTenantPodIPs(p *v1alpha1.Peering, in input) []netip.Addr {
 				found = true
 			}
 		}
+
 		if !found {
 			return nil // the ingress controller's namespace is not labelled, so any pod may be the controller
 		}
 	}
+
 	var out []netip.Addr
 	for addr, pod := range podsByIP(slices.Concat(in.pods, in.localPods)) {
 		if !allowedNamespaces[pod.Namespace] {
 			out = append(out, addr)
 		}
 	}
+
 	slices.SortFunc(out, netip.Addr.Compare)
 	return out
 }

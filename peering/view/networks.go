@@ -18,6 +18,7 @@ func homeNetworks(p *v1alpha1.Peering) Networks {
 	if p.Spec.Borrow == nil || len(aliases) == 0 {
 		return Networks{}
 	}
+
 	out := Networks{Aliases: aliases, Excluded: network.Prefixes(p.Status.Tunnel.ExcludedCIDRs)}
 	for _, n := range p.Spec.Borrow.Networks {
 		cidr, err := netip.ParsePrefix(n.CIDR)
@@ -26,11 +27,13 @@ func homeNetworks(p *v1alpha1.Peering) Networks {
 		if err != nil || !slices.ContainsFunc(aliases, func(a address.Alias) bool { return a.Range.Bits() <= cidr.Bits() && a.Range.Overlaps(cidr) }) {
 			continue
 		}
+
 		for _, port := range n.Ports {
 			out.Allowed = append(out.Allowed, NetworkPorts{CIDR: cidr.Masked(), Protocol: protocols()[cmp.Or(port.Protocol, corev1.ProtocolTCP)],
 				First: uint16(port.Port), Last: uint16(max(port.Port, port.EndPort))})
 		}
 	}
+
 	return out
 }
 
@@ -43,6 +46,7 @@ func (peer *Peer) setTenantNetworks(p *v1alpha1.Peering, in input) {
 			peer.TenantNetworks = append(peer.TenantNetworks, TenantNetwork{alias, network.Prefixes(local.NetworkAliases[i].Except)})
 		}
 	}
+
 	if api, err := netip.ParseAddrPort(network.APIAddress(&p.Spec)); err == nil && len(local.SeenDNSZones) > 0 {
 		peer.TenantZones = local.SeenDNSZones
 		peer.TenantDNS = api.Addr()
@@ -50,12 +54,14 @@ func (peer *Peer) setTenantNetworks(p *v1alpha1.Peering, in input) {
 	if len(peer.TenantNetworks)+len(peer.TenantZones) == 0 {
 		return
 	}
+
 	byIP := podsByIP(in.pods)
 	for _, addr := range peer.Twins {
 		if byIP[addr].Labels[v1alpha1.LabelNamespaceClosed] == "" {
 			peer.OpenTwins = append(peer.OpenTwins, addr)
 		}
 	}
+
 	if open := networkNamespaces(p); len(open) > 0 {
 		for addr, pod := range podsByIP(slices.Concat(in.pods, in.localPods)) {
 			if slices.Contains(open, pod.Namespace) && pod.Labels[v1alpha1.LabelOrigin] == "" {

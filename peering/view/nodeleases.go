@@ -23,6 +23,7 @@ func (v *View) RenewNodeLeases(ctx context.Context, peering string) error {
 	if !exists {
 		return nil
 	}
+
 	var errs []error
 	for _, node := range p.Status.Nodes {
 		_, err := withCredentials(ctx, v.keys.reader, func(client kubernetes.Interface) (any, error) {
@@ -32,6 +33,7 @@ func (v *View) RenewNodeLeases(ctx context.Context, peering string) error {
 			errs = append(errs, fmt.Errorf("renew the Lease of node %s: %w", node.Name, err))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 

@@ -29,10 +29,12 @@ func trimLocalPod(p *corev1.Pod) int {
 		}
 		digests += residency.Digest(kind, p.Namespace, r.Name) + " "
 	}
+
 	size := trimPod(p)
 	if size == 0 {
 		return 0
 	}
+
 	p.Labels = podLabels
 	p.Annotations = map[string]string{referencesKey: digests}
 	for key, value := range podLabels {
@@ -46,10 +48,12 @@ func openPodIPs(p *v1alpha1.Peering, in input) (out []netip.Addr) {
 	if len(p.Status.OpenPodNamespaces) == 0 {
 		return nil
 	}
+
 	namespaces := map[string]*v1alpha1.OpenPodNamespace{}
 	for i := range p.Status.OpenPodNamespaces {
 		namespaces[p.Status.OpenPodNamespaces[i].Name] = &p.Status.OpenPodNamespaces[i]
 	}
+
 	for addr, pod := range podsByIP(slices.Concat(in.pods, in.localPods)) {
 		if ns := namespaces[pod.Namespace]; ns != nil && isOpenPod(pod, ns) {
 			out = append(out, addr)
@@ -64,6 +68,7 @@ func isOpenPod(pod *corev1.Pod, ns *v1alpha1.OpenPodNamespace) bool {
 		slices.ContainsFunc(strings.Fields(digests), func(d string) bool { return slices.Contains(ns.DisabledDigests, d) }) {
 		return false
 	}
+
 	for _, rule := range ns.Rules {
 		if selector, err := labels.Parse(rule.Selector); err != nil || selector.Matches(labels.Set(pod.Labels)) {
 			return err == nil && rule.Open

@@ -35,6 +35,7 @@ func (p *podCIDRCache) run(ctx context.Context, needed func() bool) {
 				func(o *metav1.ListOptions) {
 					o.FieldSelector = fields.OneTermEqualSelector("metadata.name", v1alpha1.PodsConfigMap).String()
 				}), trimConfigMap)
+
 		p.configMaps.Store(configMaps)
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -42,6 +43,7 @@ func (p *podCIDRCache) run(ctx context.Context, needed func() bool) {
 				p.cfg.Changed()
 			}
 		})
+
 		configMaps.Run(ctx)
 		wg.Wait()
 		p.configMaps.Store(nil)

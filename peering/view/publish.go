@@ -38,9 +38,11 @@ func (v *View) Publish(ctx context.Context, peering string, p Path) error {
 		LossPercent: int32(p.LossPercent), MTU: int32(p.MTU), ReceivedBytes: p.ReceivedBytes, SentBytes: p.SentBytes,
 		LastChangeTime: metav1.NewTime(p.Since), Unreached: p.Unreached, LeadsOn: true,
 	}
+
 	if p.RTT > 0 {
 		status.RTT = &metav1.Duration{Duration: p.RTT}
 	}
+
 	data, err := json.Marshal(map[string]any{
 		"apiVersion": v1alpha1.GroupVersion.String(), "kind": v1alpha1.PeeringKind,
 		"metadata": map[string]any{"name": peering},
@@ -49,6 +51,7 @@ func (v *View) Publish(ctx context.Context, peering string, p Path) error {
 	if err != nil {
 		return err
 	}
+
 	manager := fmt.Sprintf("spillway-gateway-%d", p.Slot)
 	_, err = v.client.Patch(ctx, peering, types.ApplyPatchType, data,
 		metav1.PatchOptions{FieldManager: manager, Force: ptr.To(true)}, "status")
@@ -83,6 +86,7 @@ func (v *View) TakeLease(ctx context.Context, slot int, node string) (epoch uint
 	if err != nil {
 		return 0, fmt.Errorf("get Lease %s: %w", LeaseName(slot), err)
 	}
+
 	lease.Spec.HolderIdentity = &node
 	lease.Spec.AcquireTime = &now
 	lease.Spec.RenewTime = &now

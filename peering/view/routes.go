@@ -36,10 +36,12 @@ func (v *View) PublishRoutes(ctx context.Context, cidrs []netip.Prefix) error {
 	if missing {
 		lease = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.RoutesLease, Namespace: v1alpha1.SystemNamespace}}
 	}
+
 	routes, changed := addRoutes(v1alpha1.ParseNodeRoutes(lease.Annotations), cidrs, v.cfg.Node, time.Now())
 	if !changed && !missing { // an empty Lease tells the controller that the nodes have reported
 		return nil
 	}
+
 	text, err := json.Marshal(routes)
 	if err != nil {
 		return err
@@ -47,6 +49,7 @@ func (v *View) PublishRoutes(ctx context.Context, cidrs []netip.Prefix) error {
 	if lease.Annotations == nil {
 		lease.Annotations = map[string]string{}
 	}
+
 	lease.Annotations[v1alpha1.AnnotationRoutes] = string(text)
 	if missing {
 		_, err = leases.Create(ctx, lease, metav1.CreateOptions{})
@@ -71,6 +74,7 @@ func addRoutes(known v1alpha1.NodeRoutes, cidrs []netip.Prefix, node string, now
 		out[r.String()] = v1alpha1.NodeRoute{Node: node, Seen: metav1.NewTime(now.UTC().Truncate(time.Second))}
 		changed = true
 	}
+
 	for cidr, entry := range out {
 		if now.Sub(entry.Seen.Time) >= routeTTL {
 			delete(out, cidr)

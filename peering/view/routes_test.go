@@ -24,10 +24,12 @@ func TestAddRoutes(t *testing.T) {
 		}
 		return out
 	}
+
 	full := map[string]time.Duration{}
 	for i := range maxRoutes {
 		full[fmt.Sprintf("10.%d.%d.0/24", i/256, i%256)] = time.Hour
 	}
+
 	for name, row := range map[string]struct {
 		known   map[string]time.Duration // age of each CIDR's entry
 		local   string
@@ -70,20 +72,24 @@ func TestPublishRoutes(t *testing.T) {
 			}
 		}
 	}
+
 	other := &View{cfg: Config{Client: client, Node: "d"}}
 	if err := other.PublishRoutes(t.Context(), []netip.Prefix{netip.MustParsePrefix("172.17.0.0/16")}); err != nil {
 		t.Fatal(err)
 	}
+
 	writes := 0
 	for _, a := range client.Actions() {
 		if a.GetVerb() != "get" {
 			writes++
 		}
 	}
+
 	lease, err := client.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(t.Context(), v1alpha1.RoutesLease, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	routes := v1alpha1.ParseNodeRoutes(lease.Annotations)
 	if writes != 2 || fmt.Sprint(routes.CIDRs()) != "[10.0.0.0/8 172.17.0.0/16]" || routes["10.0.0.0/8"].Node != "a" {
 		t.Errorf("%d writes, want 2; routes: %v", writes, routes)

@@ -23,6 +23,7 @@ func withUniqueKeys(slots []PeerSlot, p *v1alpha1.Peering, all []*v1alpha1.Peeri
 				return other.Name != p.Name && other.OlderThan(p) && network.HasKey(network.RemoteGateways(other), key)
 			})
 	}
+
 	for k, slot := range slots {
 		if isTaken(slot.PublicKey, k) {
 			return slots[:k]
@@ -31,6 +32,7 @@ func withUniqueKeys(slots []PeerSlot, p *v1alpha1.Peering, all []*v1alpha1.Peeri
 			slots[k].NextPublicKey = ""
 		}
 	}
+
 	return slots
 }
 

@@ -31,6 +31,7 @@ func shortcutNamespaces(all []*v1alpha1.Peering) []string {
 			}
 		}
 	}
+
 	slices.Sort(out)
 	return slices.Compact(out)
 }
@@ -52,6 +53,7 @@ func (s *Snapshot) dropTransitAliases() {
 			replaced[shortcut.Tenant] = append(replaced[shortcut.Tenant], shortcut.As)
 		}
 	}
+
 	for i, p := range s.Peers {
 		if len(replaced[p.Name]) > 0 {
 			s.Peers[i].Remote = slices.DeleteFunc(p.Remote, func(a address.Alias) bool { return slices.Contains(replaced[p.Name], a.As) })
@@ -73,6 +75,7 @@ func inboundShortcuts(p *v1alpha1.Peering, in input, snapshot Snapshot) []Allowe
 			if !slices.Contains(tenantNamespaces, slice.Namespace) {
 				continue
 			}
+
 			for _, a := range tenantEndpoints(in.self, slice, hairpins) {
 				_, isTwin := slices.BinarySearchFunc(twins, a, netip.Addr.Compare)
 				switch {
@@ -84,11 +87,13 @@ func inboundShortcuts(p *v1alpha1.Peering, in input, snapshot Snapshot) []Allowe
 				}
 			}
 		}
+
 		slices.SortFunc(o.Reachable, netip.Addr.Compare)
 		o.Reachable = slices.Compact(o.Reachable)
 		o.Ports = sortedPorts(o.Ports)
 		out = append(out, o)
 	}
+
 	return out
 }
 
@@ -119,5 +124,6 @@ func tenantEndpoints(node string, slice *discoveryv1.EndpointSlice, hairpins []a
 			}
 		}
 	}
+
 	return out
 }

@@ -33,6 +33,7 @@ func (v *View) EnsureSlotEndpoint(ctx context.Context, slot int, addr netip.Addr
 	if err != nil {
 		return false, fmt.Errorf("get Service %s: %w", name, err)
 	}
+
 	slices := v.cfg.Client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace)
 	if old, err := slices.Get(ctx, name, metav1.GetOptions{}); err == nil && isSliceUpToDate(old, addr, port, service) {
 		return true, nil
@@ -50,6 +51,7 @@ func slotEndpointSlice(service *corev1.Service, addr netip.Addr, port uint16) *a
 	if addr.Is6() {
 		family = discoveryv1.AddressTypeIPv6
 	}
+
 	slice := applydiscoveryv1.EndpointSlice(service.Name, service.Namespace).WithAddressType(family).
 		WithLabels(map[string]string{discoveryv1.LabelServiceName: service.Name, discoveryv1.LabelManagedBy: v1alpha1.FieldManager}).
 		WithEndpoints(applydiscoveryv1.Endpoint().WithAddresses(addr.String()).
@@ -65,6 +67,7 @@ func isSliceUpToDate(slice *discoveryv1.EndpointSlice, addr netip.Addr, port uin
 		len(slice.Ports) != len(service.Spec.Ports) {
 		return false
 	}
+
 	for i, p := range slice.Ports {
 		want := service.Spec.Ports[i]
 		if ptr.Deref(p.Port, 0) != int32(port) || ptr.Deref(p.Name, "") != want.Name ||

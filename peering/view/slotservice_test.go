@@ -19,11 +19,13 @@ func TestEnsureSlotEndpoint(t *testing.T) {
 			{Name: "udp", Protocol: corev1.ProtocolUDP, Port: 51820}, {Name: "tls", Protocol: corev1.ProtocolTCP, Port: 443},
 		}},
 	}
+
 	client := informertest.NewClientset(service)
 	v := &View{cfg: Config{Client: client, Node: "worker-1"}}
 	if exists, err := v.EnsureSlotEndpoint(t.Context(), 1, netip.MustParseAddr("192.0.2.1"), 51821); exists || err != nil {
 		t.Errorf("slot without a Service: got %v, %v; want false, nil", exists, err)
 	}
+
 	for _, node := range []string{"192.0.2.1", "192.0.2.1", "192.0.2.2"} { // acquired, unchanged, taken over
 		if exists, err := v.EnsureSlotEndpoint(t.Context(), 0, netip.MustParseAddr(node), 51820); !exists || err != nil {
 			t.Fatalf("set the endpoint to %s: %v, %v", node, exists, err)
@@ -35,20 +37,24 @@ func TestEnsureSlotEndpoint(t *testing.T) {
 			t.Errorf("the slice does not point to %s: %v %+v", node, err, slice)
 		}
 	}
+
 	slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), SlotServiceName(0), metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	service.Spec.Ports[0].Protocol = corev1.ProtocolTCP
 	if isSliceUpToDate(slice, netip.MustParseAddr("192.0.2.2"), 51820, service) {
 		t.Error("the slice counts as up to date after the Service's protocol changed")
 	}
+
 	writes := 0
 	for _, a := range client.Actions() {
 		if a.GetVerb() == "patch" {
 			writes++
 		}
 	}
+
 	if writes != 2 {
 		t.Errorf("%d writes, want 2: one per holder", writes)
 	}

@@ -28,12 +28,14 @@ func dnsUpstreams(peerings []*v1alpha1.Peering, services []*corev1.Service) []ne
 		} else if p.Status.Tunnel != nil {
 			upstream = p.Status.Tunnel.DNSUpstream
 		}
+
 		for _, text := range upstream {
 			if addr, err := netip.ParseAddrPort(text); err == nil {
 				out = append(out, addr)
 			}
 		}
 	}
+
 	for _, svc := range services {
 		for _, text := range svc.Spec.ClusterIPs {
 			if a, err := netip.ParseAddr(text); err == nil { // a headless Service has None
@@ -50,17 +52,20 @@ func tenantPods(p *v1alpha1.Peering, pods []*corev1.Pod) (namespaces map[string]
 	if p.Status.Tenant == nil {
 		return nil, nil
 	}
+
 	namespaces = map[string]string{}
 	isTenantNamespace := map[string]bool{}
 	for _, ns := range p.Status.Tenant.Namespaces {
 		namespaces[ns.Name] = ns.RemoteName
 		isTenantNamespace[ns.RemoteName] = true
 	}
+
 	for addr, pod := range podsByIP(pods) {
 		if isTenantNamespace[pod.Namespace] {
 			twins = append(twins, addr)
 		}
 	}
+
 	slices.SortFunc(twins, netip.Addr.Compare)
 	return namespaces, twins
 }
@@ -72,6 +77,7 @@ func serviceAddresses(namespaces map[string]string, services []*corev1.Service) 
 	for _, name := range namespaces {
 		isTenantNamespace[name] = true
 	}
+
 	found := map[netip.Addr]netip.Addr{}
 	for _, svc := range services {
 		home, errHome := netip.ParseAddr(svc.Annotations[v1alpha1.AnnotationOriginAddress])
@@ -84,12 +90,14 @@ func serviceAddresses(namespaces map[string]string, services []*corev1.Service) 
 		}
 		found[home] = clusterIP
 	}
+
 	var out []ServiceAddress
 	for home, clusterIP := range found {
 		if clusterIP.IsValid() {
 			out = append(out, ServiceAddress{home, clusterIP})
 		}
 	}
+
 	slices.SortFunc(out, func(a, b ServiceAddress) int { return a.Home.Compare(b.Home) })
 	return out
 }
@@ -103,6 +111,7 @@ func (s *Snapshot) dropConflictingServices() {
 			inUse = append(inUse, r.As)
 		}
 	}
+
 	for i := range s.Peers {
 		s.Peers[i].Services = slices.DeleteFunc(s.Peers[i].Services, func(a ServiceAddress) bool {
 			return slices.ContainsFunc(inUse, func(r netip.Prefix) bool { return r.Contains(a.Home) })
@@ -125,5 +134,6 @@ func podsByIP(pods []*corev1.Pod) map[netip.Addr]*corev1.Pod {
 			}
 		}
 	}
+
 	return out
 }

@@ -41,6 +41,7 @@ func TestTenantPods(t *testing.T) {
 		runningPod("app-1", "10.1.1.8", nil),
 		runningPod("others", "10.1.1.8", func(p *corev1.Pod) { p.CreationTimestamp = metav1.NewTime(time.Unix(2000, 0)) }),
 	}
+
 	namespaces, twins := tenantPods(p, pods)
 	if want := map[string]string{"app": "app-1", "same": "same"}; !maps.Equal(namespaces, want) {
 		t.Errorf("namespaces %v, want %v", namespaces, want)
@@ -59,11 +60,13 @@ func TestServiceAddresses(t *testing.T) {
 			Annotations: map[string]string{v1alpha1.AnnotationOriginAddress: home}},
 			Spec: corev1.ServiceSpec{ClusterIP: here}}
 	}
+
 	got := serviceAddresses(map[string]string{"shop": "shop-1", "bank": "bank-1"}, []*corev1.Service{
 		svc("shop-1", "10.96.0.7", "10.3.0.7"), svc("bank-1", "10.96.0.5", "10.3.0.9"), svc("others", "10.96.0.8", "10.3.0.8"),
 		svc("shop-1", "10.96.0.6", "10.3.0.1"), svc("bank-1", "10.96.0.6", "10.3.0.2"),
 		svc("shop-1", "no address", "10.3.0.3"), svc("shop-1", "fd00::1", "10.3.0.4"),
 	})
+
 	want := []ServiceAddress{
 		{netip.MustParseAddr("10.96.0.5"), netip.MustParseAddr("10.3.0.9")},
 		{netip.MustParseAddr("10.96.0.7"), netip.MustParseAddr("10.3.0.7")},
@@ -98,11 +101,13 @@ func TestExternalPorts(t *testing.T) {
 			Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.77.7.7"}}, {Addresses: []string{"10.78.0.1"}},
 				{Addresses: []string{"10.77.7.8"}, NodeName: &node}},
 		}
+
 		if edit != nil {
 			edit(s)
 		}
 		return s
 	}
+
 	accepted := []address.Alias{{Range: netip.MustParsePrefix("10.77.0.0/16"), As: netip.MustParsePrefix("100.64.0.0/16")}}
 	borrows := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}},
 		Status: v1alpha1.PeeringStatus{Nodes: []v1alpha1.VirtualNode{{Name: "far"}}}}
@@ -173,12 +178,14 @@ func TestNonTenantPodIPs(t *testing.T) {
 		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
 			Labels: map[string]string{v1alpha1.LabelIngressController: class}}}
 	}
+
 	in := input{
 		pods: []*corev1.Pod{runningPod("app-1", "10.1.1.5", nil), runningPod("app-2", "10.1.1.6", nil)},
 		localPods: []*corev1.Pod{runningPod("db", "10.1.1.7", nil), runningPod("ingress-public", "10.1.1.8", nil),
 			runningPod("ingress-private", "10.1.1.9", nil)},
 		ingressNamespaces: []*corev1.Namespace{controller("ingress-public", "public"), controller("ingress-private", "private")},
 	}
+
 	for name, row := range map[string]struct {
 		spec v1alpha1.PeeringSpec
 		want []string

@@ -60,9 +60,11 @@ func trimPeering(p *v1alpha1.Peering) {
 	if p.Spec.Share != nil {
 		p.Spec.Share = &v1alpha1.Share{IngressClassName: p.Spec.Share.IngressClassName, Revoked: p.Spec.Share.Revoked}
 	}
+
 	if p.Spec.Services != nil {
 		p.Spec.Services = &v1alpha1.ServiceExchange{Namespaces: p.Spec.Services.Namespaces, NetworkNamespaces: p.Spec.Services.NetworkNamespaces}
 	}
+
 	status := &p.Status
 	up := meta.FindStatusCondition(status.Conditions, v1alpha1.ConditionTunnelUp)
 	status.ObservedGeneration = 0
@@ -76,12 +78,14 @@ func trimPeering(p *v1alpha1.Peering) {
 	if up != nil {
 		status.Conditions = []metav1.Condition{{Type: up.Type, Status: up.Status, Reason: up.Reason}}
 	}
+
 	if tenant := status.Tenant; tenant != nil {
 		status.Tenant = &v1alpha1.Tenant{Namespaces: tenant.Namespaces, DNS: tenant.DNS}
 		for i := range tenant.Namespaces {
 			tenant.Namespaces[i].UID = ""
 		}
 	}
+
 	if tunnel := status.Tunnel; tunnel != nil {
 		for i, path := range tunnel.Paths {
 			tunnel.Paths[i] = v1alpha1.TunnelPath{Up: path.Up, MTU: path.MTU}

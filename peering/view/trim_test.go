@@ -83,6 +83,7 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 		}
 		return m
 	}
+
 	slice := func(m metav1.ObjectMeta) *discoveryv1.EndpointSlice {
 		return &discoveryv1.EndpointSlice{ObjectMeta: m, Ports: []discoveryv1.EndpointPort{{Name: ptr.To(unread)}},
 			Endpoints: []discoveryv1.Endpoint{
@@ -90,12 +91,14 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 					TargetRef: &corev1.ObjectReference{Kind: "Pod", Name: unread}},
 			}}
 	}
+
 	elsewhere := slice(meta("shop", unread))
 	elsewhere.Endpoints[0].NodeName = ptr.To("worker-2")
 	running := corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.1.1.5"}}, Message: unread}
 	service := corev1.ServiceSpec{ClusterIP: "10.96.0.9", Selector: map[string]string{unread: ""}}
 	local := meta("shop", "local")
 	local.Labels = nil // the rules for open pods may select any
+
 	client := informertest.NewClientset(
 		&corev1.Node{ObjectMeta: meta("", "worker-2"), Spec: corev1.NodeSpec{ProviderID: unread}},
 		&corev1.Namespace{ObjectMeta: meta("", "shop", v1alpha1.LabelOffload, v1alpha1.OffloadEnabled,
@@ -110,6 +113,7 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 		slice(meta("default", "kubernetes", discoveryv1.LabelServiceName, "kubernetes")),
 		slice(meta("shop", "web", mcs.LabelSourceCluster, "id-east")), elsewhere,
 	)
+
 	borrows := exampleInput().peerings[0]
 	shares := exampleInput().peerings[0]
 	borrows.Spec.API = &v1alpha1.APIEndpoint{Server: unread}
@@ -118,6 +122,7 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 		"north")
 	shares.Spec.Borrow = nil
 	shares.Spec.Services = &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
+
 	v := runView(t, Config{Client: client, Node: "worker-1", DNS: true, Changed: func() {}}, borrows, shares)
 	for name, objects := range map[string]any{
 		"peerings": v.peerings.List(), "nodes": v.nodes.List(), "secrets": v.secrets.List(),
@@ -151,11 +156,13 @@ func startView(t *testing.T, cfg Config, peerings ...*v1alpha1.Peering) *View {
 		}
 	}))
 	t.Cleanup(server.Close)
+
 	cfg.REST = &rest.Config{Host: server.URL}
 	v, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var wg sync.WaitGroup
 	wg.Go(func() { v.Run(t.Context()) })
 	t.Cleanup(wg.Wait)
@@ -226,6 +233,7 @@ func TestBoundedCache_Limits(t *testing.T) {
 			objects = append(objects, sizedService(namespace, n, 1<<20))
 		}
 	}
+
 	objects = append(objects, sizedService("small", 0, objectBytes), sizedService("unneeded", 0, 0))
 	for name, fill := range map[string]func(*boundedCache[*corev1.Service]){
 		"events": func(c *boundedCache[*corev1.Service]) {
@@ -242,6 +250,7 @@ func TestBoundedCache_Limits(t *testing.T) {
 				collected = append(collected, o)
 				total = total + bySize(o.(*corev1.Service))
 			}
+
 			if total > maxCacheBytes+reservedBytes {
 				t.Errorf("the Reflector collects %d bytes", total)
 			}
@@ -269,6 +278,7 @@ func TestBoundedCache_Watch(t *testing.T) {
 		var changes atomic.Int32 // the relist is woken by a timer, which does not order it after a read
 		c := newBoundedCache(Config{Changed: func() { changes.Add(1) }}, "Services", informer.ListWatch(client, services, nil), bySize)
 		go c.run(t.Context())
+
 		expect := func(what string, err error, wantChanges int32, want ...string) {
 			t.Helper()
 			synctest.Wait()
@@ -280,6 +290,7 @@ func TestBoundedCache_Watch(t *testing.T) {
 				t.Fatalf("%s: objects %v after %d changes (%v), want %v after %d", what, got, changes.Load(), err, want, wantChanges)
 			}
 		}
+
 		expect("the list", nil, 1, "0")
 		_, err := services.Update(t.Context(), sizedService("shop", 0, maxNamespaceBytes), metav1.UpdateOptions{})
 		expect("an update without effect", err, 1, "0")

@@ -66,6 +66,7 @@ func New(cfg Config) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	keys := newSlotKeys(cfg)
 	podCIDRs := newPodCIDRCache(cfg)
 	changed := cfg.Changed
@@ -74,26 +75,31 @@ func New(cfg Config) (*View, error) {
 		podCIDRs.wake()
 		changed()
 	}
+
 	v := &View{cfg: cfg, keys: keys, podCIDRs: podCIDRs, client: client, startSlices: make(chan struct{}), startDNS: make(chan struct{}), localPods: newLocalPodCache(cfg)}
 	v.exchangeSlices = newExchangeSliceCache(cfg, v.trimSlice)
 	core := cfg.Client.CoreV1()
 	discovery := cfg.Client.DiscoveryV1()
+
 	v.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings", ListWatch: informer.ListWatch(client, client, nil), Trim: trimPeering,
 		Changed: func(before, after *v1alpha1.Peering) {
 			if sameContent(before, after) {
 				return
 			}
+
 			if after != nil && ((after.Spec.Borrow != nil && hasTunnel(after)) || hasOpenShortcuts(after)) {
 				v.slicesOnce.Do(func() {
 					v.slicesStarted.Store(true)
 					close(v.startSlices)
 				})
 			}
+
 			if after != nil {
 				v.localPods.startIfNeeded(after)
 				v.exchangeSlices.startIfNeeded(after)
 			}
+
 			sharesOrExchanges := after != nil && (after.Spec.Share != nil || after.Spec.Services != nil)
 			if sharesOrExchanges && hasTunnel(after) && cfg.DNS {
 				v.dnsOnce.Do(func() {
@@ -104,6 +110,7 @@ func New(cfg Config) (*View, error) {
 			cfg.Changed()
 		},
 	})
+
 	v.nodes = newWatchCache(cfg, "nodes", informer.ListWatch(cfg.Client, core.Nodes(), nil), trimNode)
 	v.secrets = newWatchCache(cfg, "tunnel secret", informer.ListWatch(cfg.Client, core.Secrets(v1alpha1.SystemNamespace),
 		func(o *metav1.ListOptions) {
@@ -122,6 +129,7 @@ func New(cfg Config) (*View, error) {
 		func(s *discoveryv1.EndpointSlice) int {
 			return trimSlice(s, cfg.Node, func(string) bool { return false })
 		})
+
 	v.slices = newBoundedCache(cfg, "EndpointSlices", informer.ListWatch(cfg.Client, discovery.EndpointSlices(metav1.NamespaceAll), nil), v.trimSlice)
 	v.dns = newWatchCache(cfg, "DNS Service", informer.ListWatch(cfg.Client, core.Services(dnsNamespace),
 		func(o *metav1.ListOptions) {
@@ -190,6 +198,7 @@ func (v *View) Run(ctx context.Context) {
 			v.cfg.Changed() // needsKeys waits for this, and no other change may follow
 		}
 	})
+
 	wg.Go(func() {
 		if !waitClosed(ctx, v.nodes.Synced()) { // trimSlice needs the nodes
 			return
@@ -199,6 +208,7 @@ func (v *View) Run(ctx context.Context) {
 			v.slices.run(ctx)
 		}
 	})
+
 	wg.Go(func() {
 		if waitClosed(ctx, v.startDNS) {
 			wg.Go(func() { v.tenantServices.run(ctx) })
@@ -217,17 +227,20 @@ func (v *View) Snapshot() (Snapshot, bool) {
 	if !synced {
 		return Snapshot{}, false
 	}
+
 	in := input{
 		self: v.cfg.Node, peerings: v.peerings.List(), nodes: v.nodes.List(), pods: v.pods.list(), apiSlices: v.apiSlices.list(),
 		dns: v.dns.List(), tenantServices: v.tenantServices.list(),
 		localPods: v.localPods.pods.list(), ingressNamespaces: v.localPods.ingressNamespaces.List(),
 		exchangeSlices: v.exchangeSlices.slices.list(),
 	}
+
 	in.secrets = v.keySecrets()
 	in.podCIDRs = v.podCIDRs.byNode()
 	for name := range openNamespaces(v.namespaces.List(), in.peerings) {
 		in.slices = append(in.slices, v.slices.inNamespace(name)...)
 	}
+
 	for _, name := range shortcutNamespaces(in.peerings) {
 		in.tenantSlices = append(in.tenantSlices, v.slices.inNamespace(name)...)
 	}

@@ -24,6 +24,7 @@ func TestView_WaitsForTenantServices(t *testing.T) {
 		isTenantList := a.(clienttesting.ListAction).GetListRestrictions().Labels.String() == v1alpha1.LabelByAddress
 		return isTenantList && lists.Add(1) <= 3, nil, errors.New("the API server is busy")
 	})
+
 	v := startView(t, Config{Client: client, Node: "worker-1", DNS: true, Changed: func() {}}, exampleInput().peerings[0])
 	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, time.Minute, true, func(context.Context) (bool, error) {
 		_, ok := v.Snapshot()

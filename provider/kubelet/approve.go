@@ -28,11 +28,13 @@ func (c *Certificate) onCSRCreated(ctx context.Context, csr *certificatesv1.Cert
 	if !c.cfg.Approve {
 		return
 	}
+
 	approved := csr.DeepCopy()
 	approved.Status.Conditions = append(approved.Status.Conditions, certificatesv1.CertificateSigningRequestCondition{
 		Type: certificatesv1.CertificateApproved, Status: corev1.ConditionTrue, Reason: "SpillwayApproved",
 		Message: "created and approved by spillwayd for its virtual nodes", LastUpdateTime: metav1.Now(),
 	})
+
 	var lastErr error
 	err := wait.PollUntilContextTimeout(ctx, approvalRetryInterval, approvalTimeout, true, func(ctx context.Context) (bool, error) {
 		_, lastErr = c.cfg.Client.CertificatesV1().CertificateSigningRequests().

@@ -80,6 +80,7 @@ func (a nodeAccess) Authorize(ctx context.Context, attributes authorizer.Attribu
 			ResourceRequest: true, Path: attributes.GetPath(),
 		})
 	}
+
 	return decision, reason, err
 }
 
@@ -97,6 +98,7 @@ func apiVerb(method string) string {
 	case http.MethodDelete:
 		return "delete"
 	}
+
 	return ""
 }
 
@@ -115,6 +117,7 @@ func subresources(path string) []string {
 	case "flagz":
 		return []string{"configz"}
 	}
+
 	return []string{"proxy"}
 }
 
@@ -127,6 +130,7 @@ func withAuth(access Access, log *zap.Logger, next http.Handler) http.Handler {
 			http.Error(w, "Unauthorized", http.StatusUnauthorized)
 			return
 		}
+
 		attributes := access.GetRequestAttributes(caller.User, r)
 		decision, _, err := access.Authorize(r.Context(), attributes)
 		if err != nil {
@@ -135,6 +139,7 @@ func withAuth(access Access, log *zap.Logger, next http.Handler) http.Handler {
 				attributes.GetVerb(), attributes.GetResource(), attributes.GetSubresource()), http.StatusInternalServerError)
 			return
 		}
+
 		if decision != authorizer.DecisionAllow {
 			http.Error(w, fmt.Sprintf("Forbidden (user=%s, verb=%s, resource=%s, subresource(s)=%v)", caller.User.GetName(),
 				attributes.GetVerb(), attributes.GetResource(), subresources(r.URL.Path)), http.StatusForbidden)

@@ -39,6 +39,7 @@ type fakeReviewServer struct {
 func (v *fakeReviewServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	w.Header().Set("Content-Type", "application/json")
 	if strings.HasSuffix(r.URL.Path, "/tokenreviews") {
 		v.tokenReviews++
@@ -50,13 +51,16 @@ func (v *fakeReviewServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(&review)
 		return
 	}
+
 	var review authorizationv1.SubjectAccessReview
 	_ = json.NewDecoder(r.Body).Decode(&review)
 	a := review.Spec.ResourceAttributes
 	v.accessReviews = append(v.accessReviews, fmt.Sprintf("%s %s %s/%s of %s", review.Spec.User, a.Verb, a.Resource, a.Subresource, a.Name))
+
 	for permission := range strings.SplitSeq(v.permissions[review.Spec.User], ",") {
 		review.Status.Allowed = review.Status.Allowed || permission == a.Verb+" "+a.Subresource
 	}
+
 	w.WriteHeader(http.StatusCreated)
 	_ = json.NewEncoder(w).Encode(&review)
 }
@@ -73,14 +77,17 @@ func newTestCA(t *testing.T) testCA {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true,
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), KeyUsage: x509.KeyUsageCertSign,
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
 		t.Fatal(err)
@@ -103,6 +110,7 @@ func (a testCA) client(t *testing.T, name string) tls.Certificate {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: name, Organization: []string{"group"}},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
@@ -119,14 +127,17 @@ func newServerWithAuth(t *testing.T, v *fakeReviewServer, ca testCA) *httptest.S
 	t.Helper()
 	api := httptest.NewServer(v)
 	t.Cleanup(api.Close)
+
 	client, err := kubernetes.NewForConfig(&rest.Config{Host: api.URL, QPS: -1})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	auth, err := NewAuth(AuthConfig{Client: client, ClientCA: ca.provider(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: &fakeNode{}, Auth: auth.Node("spillway-west"), Log: zap.NewNop()}))
 	s.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
 	s.StartTLS()
@@ -144,16 +155,19 @@ func doRequest(t *testing.T, s *httptest.Server, method, path, token string, cer
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
+
 	client := &http.Client{
 		Transport: &http.Transport{DisableKeepAlives: true,
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: certs}},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
+
 	response, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	body := make([]byte, 500)
 	n, _ := response.Body.Read(body)
 	return response.StatusCode, strings.TrimSpace(string(body[:n]))
@@ -188,10 +202,12 @@ func TestAuth_AttributesMatchKubelet(t *testing.T) {
 			if code != http.StatusForbidden || !strings.HasPrefix(body, "Forbidden (user=bob, verb=") {
 				t.Errorf("%d %s", code, body)
 			}
+
 			var want []string
 			for permission := range strings.SplitSeq(row.want, ", ") {
 				want = append(want, "bob "+permission+" of spillway-west")
 			}
+
 			if diff := cmp.Diff(want, v.accessReviews); diff != "" {
 				t.Errorf("access reviews (-want +got):\n%s", diff)
 			}
@@ -241,6 +257,7 @@ func TestAuth_CachesReviews(t *testing.T) {
 			t.Fatal(code, body)
 		}
 	}
+
 	want := []string{"wide get nodes/pods of spillway-west", "wide get nodes/proxy of spillway-west"}
 	if diff := cmp.Diff(want, v.accessReviews); diff != "" || v.tokenReviews != 1 {
 		t.Errorf("%d TokenReviews, want 1; access reviews (-want +got):\n%s", v.tokenReviews, diff)

@@ -28,10 +28,12 @@ func BenchmarkLog(b *testing.B) {
 			_ = flush.Flush()
 		}
 	}
+
 	direct, err := newPeerClient(f.node.remote, streamResponseTimeout)
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	for name, client := range map[string]struct {
 		*http.Client
 		url string
@@ -47,11 +49,13 @@ func BenchmarkLog(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
+
 				r.Header.Set("Authorization", "Bearer "+tenantToken)
 				response, err := client.Do(r)
 				if err != nil {
 					b.Fatal(err)
 				}
+
 				n, err := io.Copy(io.Discard, response.Body)
 				if err != nil || n != size {
 					b.Fatal(n, err)
@@ -76,10 +80,12 @@ func BenchmarkExec(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		e, err := remotecommand.NewSPDYExecutor(target.config, http.MethodPost, u)
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				if err := e.StreamWithContext(b.Context(), remotecommand.StreamOptions{Stdout: io.Discard}); err != nil {

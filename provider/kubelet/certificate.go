@@ -89,6 +89,7 @@ func (c *Certificate) Run(ctx context.Context) error {
 		c.files.Run(ctx, 1)
 		return nil
 	}
+
 	manager, err := certificate.NewManager(&certificate.Config{
 		ClientsetFn: func(*tls.Certificate) (kubernetes.Interface, error) {
 			return csrHookClient{c.cfg.Client, c.onCSRCreated}, nil
@@ -103,6 +104,7 @@ func (c *Certificate) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("create the certificate manager of the kubelet API: %w", err)
 	}
+
 	c.manager.Store(&manager)
 	manager.Start()
 	c.runFallback(ctx)
@@ -135,13 +137,16 @@ func (c *Certificate) issued() *tls.Certificate {
 func (c *Certificate) parse(cert, key []byte) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.parsed != nil && bytes.Equal(c.cert, cert) && bytes.Equal(c.key, key) {
 		return c.parsed, nil
 	}
+
 	parsed, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return nil, fmt.Errorf("parse the certificate of the kubelet API: %w", err)
 	}
+
 	c.cert = cert
 	c.key = key
 	c.parsed = &parsed
@@ -158,6 +163,7 @@ func (c *Certificate) runFallback(ctx context.Context) {
 			return
 		case <-time.After(delay):
 		}
+
 		if c.issued() != nil {
 			if c.selfSigned.Swap(nil) != nil {
 				c.cfg.Log.Info("the kubelet API now uses the signer's certificate")
@@ -166,9 +172,11 @@ func (c *Certificate) runFallback(ctx context.Context) {
 			delay = c.signerTimeout
 			continue
 		}
+
 		if err := c.ensureSelfSigned(); err != nil {
 			c.cfg.Log.Error("the kubelet API has no certificate and cannot accept connections", zap.Error(err))
 		}
+
 		certificateSelfSigned.WithLabelValues().Set(1)
 		c.cfg.Log.Warn("the kubelet API uses a self-signed certificate: if logs and exec of offloaded pods fail with x509 errors, your API server verifies kubelets; "+
 			"set a signer that it trusts (--kubelet-signer, or controller.kubelet.signer in the chart), or provide a certificate (--kubelet-cert-file)",
@@ -182,14 +190,17 @@ func (c *Certificate) ensureSelfSigned() error {
 	if c.selfSigned.Load() != nil {
 		return nil
 	}
+
 	cert, key, err := httpserver.GenerateSelfSignedCertKey(c.cfg.Address.String(), selfSignedValidity)
 	if err != nil {
 		return err
 	}
+
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return fmt.Errorf("parse the self-signed certificate: %w", err)
 	}
+
 	c.selfSigned.Store(&pair)
 	return nil
 }
@@ -220,6 +231,7 @@ func describePendingCSR(r *certificatesv1.CertificateSigningRequest) string {
 			approved = true
 		}
 	}
+
 	switch {
 	case !approved:
 		return fmt.Sprintf("%s is not approved: run kubectl certificate approve %s", subject, r.Name)

@@ -45,6 +45,7 @@ func (s *fakeSigner) react(a clienttesting.Action) (bool, runtime.Object, error)
 	if a.GetSubresource() != "approval" {
 		return false, nil, nil
 	}
+
 	request := a.(clienttesting.UpdateAction).GetObject().(*certificatesv1.CertificateSigningRequest)
 	s.request.Store(request.DeepCopy())
 	cert, err := sign(request.Spec.Request, s.validity)
@@ -52,6 +53,7 @@ func (s *fakeSigner) react(a clienttesting.Action) (bool, runtime.Object, error)
 		s.failed.Store(&err)
 		return true, nil, err
 	}
+
 	request.Status.Certificate = cert
 	s.signed.Add(1)
 	return false, nil, nil // let the tracker store it
@@ -63,10 +65,12 @@ func sign(request []byte, validity time.Duration) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
 	}
+
 	ca := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "ca"}}
 	now := time.Now()
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
@@ -107,6 +111,7 @@ func runCertificate(t *testing.T, client *fake.Clientset, approve bool, timeout 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.signerTimeout = cmp.Or(timeout, c.signerTimeout)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -129,6 +134,7 @@ func TestCertificate_FromSigner(t *testing.T) {
 		_, err := c.Get(nil)
 		return err == nil
 	}, func() string { return "no certificate was issued" })
+
 	cert, err := c.Get(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -136,6 +142,7 @@ func TestCertificate_FromSigner(t *testing.T) {
 	if err := cert.Leaf.VerifyHostname("192.0.2.7"); err != nil {
 		t.Error(err)
 	}
+
 	spec := s.request.Load().Spec
 	if spec.SignerName != "kubernetes.io/kubelet-serving" || cert.Leaf.Subject.String() != "CN=system:node:spillway,O=system:nodes" {
 		t.Errorf("signer %s does not sign the requested subject %s", spec.SignerName, cert.Leaf.Subject)
@@ -153,10 +160,12 @@ func TestCertificate_IsRenewed(t *testing.T) {
 			_, err := c.Get(nil)
 			return err == nil
 		}, func() string { return "no certificate was issued" })
+
 		first, err := c.Get(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		eventually(t, func() bool {
 			current, err := c.Get(nil)
 			if err != nil {
@@ -185,12 +194,14 @@ func TestCertificate_NotApproved(t *testing.T) {
 			if _, err := c.Get(nil); !errors.Is(err, errNoCertificate) {
 				t.Errorf("error %v", err)
 			}
+
 			creates := 0
 			for _, a := range client.Actions() {
 				if a.Matches("create", "certificatesigningrequests") {
 					creates++
 				}
 			}
+
 			if creates != 1 {
 				t.Errorf("%d CSRs were created, want 1", creates)
 			}
@@ -229,11 +240,13 @@ func TestCertificate_SelfSignedFallback(t *testing.T) {
 				}
 				return false, nil, nil
 			})
+
 			c := runCertificate(t, client, true, 50*time.Millisecond)
 			eventually(t, func() bool {
 				_, err := c.Get(nil)
 				return err == nil
 			}, func() string { return "no fallback certificate" })
+
 			cert, err := c.Get(nil)
 			if err != nil {
 				t.Fatal(err)
@@ -241,6 +254,7 @@ func TestCertificate_SelfSignedFallback(t *testing.T) {
 			if err := errors.Join(cert.Leaf.VerifyHostname("192.0.2.7"), cert.Leaf.CheckSignatureFrom(cert.Leaf)); err != nil {
 				t.Error(err)
 			}
+
 			signing.Store(true)
 			if conditionType == "" { // sign the pending CSR
 				requests := client.CertificatesV1().CertificateSigningRequests()
@@ -252,6 +266,7 @@ func TestCertificate_SelfSignedFallback(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			eventually(t, func() bool {
 				current, err := c.Get(nil)
 				return err == nil && current.Leaf.Subject.CommonName == "system:node:spillway"
@@ -267,6 +282,7 @@ func TestDescribePendingCSR(t *testing.T) {
 			Conditions: []certificatesv1.CertificateSigningRequestCondition{{Type: kind, Message: message}},
 		}
 	}
+
 	for name, row := range map[string]struct {
 		status certificatesv1.CertificateSigningRequestStatus
 		want   string
@@ -301,14 +317,17 @@ func TestCertificate_FromFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := NewCertificate(CertificateConfig{CertFile: certFile, KeyFile: keyFile}); err == nil {
 		t.Error("missing files were accepted")
 	}
+
 	write()
 	c, err := NewCertificate(CertificateConfig{CertFile: certFile, KeyFile: keyFile})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- c.Run(ctx) }()
@@ -316,6 +335,7 @@ func TestCertificate_FromFiles(t *testing.T) {
 		cancel()
 		<-done
 	}()
+
 	first, err := c.Get(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -323,6 +343,7 @@ func TestCertificate_FromFiles(t *testing.T) {
 	if again, err := c.Get(nil); err != nil || again != first {
 		t.Error("the same files are parsed again")
 	}
+
 	write()
 	eventually(t, func() bool {
 		current, err := c.Get(nil)

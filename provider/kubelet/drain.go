@@ -30,6 +30,7 @@ func NewDrain(terminating <-chan struct{}) *Drain {
 func (d *Drain) Wait(deadline time.Time) {
 	timeout := time.NewTimer(time.Until(deadline))
 	defer timeout.Stop()
+
 	for expired := false; !expired && d.add(0) > 0; {
 		select {
 		case <-d.idle:
@@ -37,10 +38,12 @@ func (d *Drain) Wait(deadline time.Time) {
 			expired = true
 		}
 	}
+
 	d.mu.Lock()
 	stops := d.stops
 	d.stops = nil
 	d.mu.Unlock()
+
 	for _, stop := range stops {
 		stop()
 	}
@@ -75,17 +78,20 @@ func (d *Drain) run(ctx context.Context, serve func(context.Context) error) erro
 	if d == nil {
 		return serve(ctx)
 	}
+
 	serveCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan error, 1)
 	go func() {
 		defer cancel()
 		done <- serve(serveCtx)
 	}()
+
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
 	}
+
 	select {
 	case <-d.terminating:
 		d.mu.Lock()

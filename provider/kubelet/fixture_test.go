@@ -52,11 +52,14 @@ func newFixture(t testing.TB, configure ...func(*http.Server)) *fixture {
 	f.node = &fakeNode{pods: []*corev1.Pod{webPod()}, remote: f.peer.config()}
 	f.kubelet = httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: f.node, Auth: allowAll{}, Log: zap.NewNop()}))
 	f.kubelet.EnableHTTP2 = true
+
 	for _, apply := range configure {
 		apply(f.kubelet.Config)
 	}
+
 	f.kubelet.StartTLS()
 	t.Cleanup(f.kubelet.Close)
+
 	f.caller = &rest.Config{Host: f.kubelet.URL, BearerToken: "caller-token", TLSClientConfig: rest.TLSClientConfig{Insecure: true}}
 	return f
 }
@@ -136,15 +139,18 @@ func newFakePeer(t testing.TB) *fakePeer {
 	var cri http.Handler
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { cri.ServeHTTP(w, r) }))
 	t.Cleanup(backend.Close)
+
 	base, err := url.Parse(backend.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config := streaming.DefaultConfig
 	config.BaseURL = base
 	if p.cri, err = streaming.NewServer(config, p); err != nil {
 		t.Fatal(err)
 	}
+
 	cri = p.cri
 	p.server = httptest.NewUnstartedServer(http.HandlerFunc(p.serve))
 	p.server.EnableHTTP2 = true
@@ -170,6 +176,7 @@ func (p *fakePeer) serve(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	p.requests = append(p.requests, r.Clone(context.WithoutCancel(r.Context())))
 	p.mu.Unlock()
+
 	parts := strings.Split(r.URL.Path, "/") // /api/v1/namespaces/NS/pods/NAME/SUB
 	switch {
 	case r.Header.Get("Authorization") != "Bearer "+tenantToken:
@@ -197,11 +204,13 @@ func (p *fakePeer) stream(w http.ResponseWriter, r *http.Request, sub string) {
 	options := apiproxy.Options{
 		Stdin: q.Get("stdin") == "true", Stdout: q.Get("stdout") == "true", Stderr: q.Get("stderr") == "true", Tty: q.Get("tty") == "true",
 	}
+
 	location, err := p.criURL(sub, q, options)
 	if err != nil {
 		writeStatus(w, apierrors.NewBadRequest(err.Error()))
 		return
 	}
+
 	var handler http.Handler = proxy.NewUpgradeAwareHandler(location, http.DefaultTransport, false, true, responder{})
 	if sub == "portforward" {
 		handler = apiproxy.NewTranslatingHandler(handler, apiproxy.NewTunnelingHandler(handler),
@@ -239,6 +248,7 @@ func (p *fakePeer) criURL(sub string, q url.Values, o apiproxy.Options) (*url.UR
 		}
 		address = response.Url
 	}
+
 	return url.Parse(address)
 }
 
@@ -268,6 +278,7 @@ func (p *fakePeer) Exec(_ context.Context, _ string, cmd []string, in io.Reader,
 			_, _ = fmt.Fprintf(out, "%dx%d ", size.Width, size.Height)
 		}
 	}
+
 	return nil
 }
 
@@ -306,6 +317,7 @@ func (f *fixture) get(t *testing.T, path string, header http.Header) (code int, 
 	if header != nil {
 		r.Header = header
 	}
+
 	client := &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}}
@@ -314,6 +326,7 @@ func (f *fixture) get(t *testing.T, path string, header http.Header) (code int, 
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)

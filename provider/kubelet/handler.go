@@ -117,6 +117,7 @@ func (h statsHandler) usageMetrics(read func(Usage, context.Context, Node) ([]by
 			h.usageUnavailable(w)
 			return
 		}
+
 		body, err := read(h.usage, r.Context(), h.node)
 		if err != nil {
 			writeError(w, err)
@@ -131,16 +132,19 @@ func (h statsHandler) summary(w http.ResponseWriter, r *http.Request) {
 		h.usageUnavailable(w)
 		return
 	}
+
 	summary, err := h.usage.Summary(r.Context(), h.node)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
+
 	body, err := json.Marshal(summary)
 	if err != nil {
 		writeError(w, fmt.Errorf("encode the summary of node %s: %w", h.node.Name(), err))
 		return
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = w.Write(body) // fails only if the client has disconnected
 }

@@ -48,6 +48,7 @@ kubelet_node_name{node="spillway-west"} 1
 # TYPE kubelet_running_pods gauge
 kubelet_running_pods 1
 `
+
 	for path, row := range map[string]struct {
 		usage       Usage
 		code        int
@@ -86,10 +87,12 @@ func TestHandler_Pods(t *testing.T) {
 			if err := json.Unmarshal(w.Body.Bytes(), &list); err != nil || list.Kind != "PodList" || list.APIVersion != "v1" {
 				t.Errorf("%s: %v, kind %s of %s", path, err, list.Kind, list.APIVersion)
 			}
+
 			var names []string
 			for _, pod := range list.Items {
 				names = append(names, pod.Name)
 			}
+
 			if got := strings.Join(names, " "); got != want || w.Header().Get("Content-Type") != "application/json" {
 				t.Errorf("%s: %s of type %s, want %s", path, got, w.Header().Get("Content-Type"), want)
 			}

@@ -40,6 +40,7 @@ func (p *portAllocator) release(node string) {
 func (p *portAllocator) listen(node string, bind func(port uint16) (net.Listener, error)) (net.Listener, uint16, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for port := range candidatePorts(p.first, p.byNode, node) {
 		listener, err := bind(port)
 		if err == nil {
@@ -50,6 +51,7 @@ func (p *portAllocator) listen(node string, bind func(port uint16) (net.Listener
 			return nil, 0, err
 		}
 	}
+
 	return nil, 0, fmt.Errorf("no free port at or above %d", p.first)
 }
 
@@ -61,9 +63,11 @@ func candidatePorts(first uint16, byNode map[string]uint16, node string) iter.Se
 		for _, port := range byNode {
 			taken[port] = true
 		}
+
 		if previous != 0 && !yield(previous) {
 			return
 		}
+
 		for port := uint(first); port <= math.MaxUint16; port++ {
 			if !taken[uint16(port)] && !yield(uint16(port)) {
 				return

@@ -31,6 +31,7 @@ func TestCandidatePorts(t *testing.T) {
 					break
 				}
 			}
+
 			if diff := cmp.Diff(row.want, got); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)
 			}
@@ -49,6 +50,7 @@ func TestPortAllocator_Listen(t *testing.T) {
 		}
 		return nil, nil
 	}
+
 	p := newPortAllocator(10350)
 	p.reserve("east", 10352)
 	for _, row := range []struct {
@@ -59,10 +61,12 @@ func TestPortAllocator_Listen(t *testing.T) {
 			t.Errorf("node %s got port %d (%v), want %d; tried %v", row.node, got, err, row.want, tried)
 		}
 	}
+
 	p.release("east")
 	if _, got, err := p.listen("north", bind); err != nil || got != 10352 {
 		t.Errorf("got port %d (%v), want the released port", got, err)
 	}
+
 	errNotAvailable := &net.OpError{Op: "listen", Err: syscall.EADDRNOTAVAIL}
 	tries := 0
 	_, _, err := p.listen("south", func(uint16) (net.Listener, error) {

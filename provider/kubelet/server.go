@@ -103,15 +103,18 @@ func (s *Server) serve(ctx context.Context, node Node, handler http.Handler, lis
 		s.cfg.Shared.serve(ctx, node, handler, listening)
 		return nil
 	}
+
 	listener, port, err := s.ports.listen(node.Name(), s.bind)
 	if err != nil {
 		return fmt.Errorf("listen for the kubelet API of node %s: %w", node.Name(), err)
 	}
+
 	// Cancel requests only after their connections are closed, or a truncated response would look complete.
 	base, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
 	var inFlight requestTracker
 	conns := connrotation.NewConnectionTracker()
 	listening(port)
+
 	config := ServeConfig(inFlight.wrap(handler), s.cfg.Certificate, s.cfg.Log)
 	config.BaseContext = base
 	err = httpserver.Run(ctx, trackedListener{listener, conns}, config)
@@ -122,6 +125,7 @@ func (s *Server) serve(ctx context.Context, node Node, handler http.Handler, lis
 	if err != nil {
 		return fmt.Errorf("serve the kubelet API of node %s: %w", node.Name(), err)
 	}
+
 	return nil
 }
 

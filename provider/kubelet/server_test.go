@@ -34,6 +34,7 @@ func nodeNameHandler(n Node) (http.Handler, error) {
 		_ = http.NewResponseController(w).Flush()
 		<-r.Context().Done()
 	})
+
 	mux.HandleFunc("/stream", func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := w.(http.Hijacker).Hijack()
 		if err != nil {
@@ -85,11 +86,13 @@ func startNode(t *testing.T, s *Server, name string) (port uint16, stop func()) 
 	listening := make(chan uint16, 1)
 	done := make(chan error, 1)
 	go func() { done <- s.Serve(ctx, namedNode{name: name}, func(port uint16) { listening <- port }) }()
+
 	select {
 	case port = <-listening:
 	case err := <-done:
 		t.Fatalf("node %s: %v", name, err)
 	}
+
 	return port, sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
@@ -162,6 +165,7 @@ func TestServer_ManyNodes(t *testing.T) {
 			expectNodeName(t, client, port, "node-299")
 		}
 	}
+
 	goroutines := runtime.NumGoroutine() - before
 	if len(seen) != 300 {
 		t.Errorf("300 nodes have %d ports", len(seen))
@@ -169,6 +173,7 @@ func TestServer_ManyNodes(t *testing.T) {
 	if goroutines > 2*300 {
 		t.Errorf("300 idle nodes have %d goroutines", goroutines)
 	}
+
 	for _, stop := range stops {
 		stop()
 	}
@@ -226,12 +231,14 @@ func TestServer_NoCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	working := s.cfg.Certificate
 	s.cfg.Certificate = certificate.Get
 	port, stop := startNode(t, s, "east")
 	if _, err := get(t, client, port, "/name"); err == nil || !strings.Contains(err.Error(), "tls:") {
 		t.Errorf("without a certificate: %v", err)
 	}
+
 	stop()
 	s.cfg.Certificate = working
 	port, stop = startNode(t, s, "east")

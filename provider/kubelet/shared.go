@@ -75,6 +75,7 @@ func (s *Shared) serve(ctx context.Context, node Node, handler http.Handler, lis
 	s.known[node.Name()] = true
 	s.served[node.Name()] = n
 	s.mu.Unlock()
+
 	listening(s.port)
 	<-ctx.Done()
 	s.mu.Lock()
@@ -103,10 +104,12 @@ func (s *Shared) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Shared) route(r *http.Request) (*sharedNode, *httpError) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	if len(s.served) == 0 {
 		return nil, &httpError{http.StatusServiceUnavailable,
 			"no virtual node is served here: send the request to the spillwayd leader, whose address is in the Node objects"}
 	}
+
 	fallback := s.served[slices.Min(slices.Collect(maps.Keys(s.served)))]
 	parts := strings.SplitN(strings.TrimPrefix(r.URL.Path, "/"), "/", 4)
 	switch {
@@ -130,6 +133,7 @@ func (s *Shared) route(r *http.Request) (*sharedNode, *httpError) {
 		return fallback, &httpError{http.StatusBadRequest,
 			fmt.Sprintf("%d virtual nodes share this port: request %sNODE%s", len(s.known), nodesPath, r.URL.Path)}
 	}
+
 	return fallback, nil
 }
 

@@ -54,6 +54,7 @@ func newSharedFixture(t *testing.T) sharedFixture {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	port := uint16(listener.Addr().(*net.TCPAddr).Port)
 	shared := NewShared(port, func(string) Access { return tokenOnly{} }, zap.NewNop())
 	pair := selfSigned(t)
@@ -69,6 +70,7 @@ func newSharedFixture(t *testing.T) sharedFixture {
 		stop()
 		running.Wait()
 	})
+
 	return sharedFixture{port: port, Server: NewServer(ServerConfig{
 		Address: netip.MustParseAddr("127.0.0.1"), Shared: shared, Log: zap.NewNop(),
 		Handler: func(n Node) (http.Handler, error) {
@@ -91,6 +93,7 @@ func (f sharedFixture) startNode(t *testing.T, name string, pods map[string]int6
 	if port := <-listening; port != f.port {
 		t.Errorf("node %s is at port %d, want %d", name, port, f.port)
 	}
+
 	return sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
@@ -108,6 +111,7 @@ func (f sharedFixture) get(t *testing.T, client *http.Client, path, token string
 	if token != "" {
 		request.Header.Set("Authorization", token)
 	}
+
 	response, err := client.Do(request)
 	if err != nil {
 		t.Fatal(err)
@@ -179,9 +183,11 @@ func TestShared_StopAbortsRequests(t *testing.T) {
 			client.Transport.(*http.Transport).ForceAttemptHTTP2 = protocol == "HTTP/2.0"
 			stopEast := f.startNode(t, "east", nil)
 			defer f.startNode(t, "west", nil)()
+
 			east := f.get(t, client, "/nodes/east/hang", "alice")
 			west := f.get(t, client, "/nodes/west/hang", "alice")
 			defer east.Body.Close()
+
 			ended := make(chan struct{})
 			go func() {
 				defer close(ended)
@@ -190,15 +196,18 @@ func TestShared_StopAbortsRequests(t *testing.T) {
 			if east.Proto != protocol {
 				t.Fatalf("the protocol is %s", east.Proto)
 			}
+
 			stopEast()
 			if _, err := io.ReadAll(east.Body); err == nil {
 				t.Error("an aborted response looks complete")
 			}
+
 			select {
 			case <-ended:
 				t.Error("a request to another node ended too")
 			case <-time.After(50 * time.Millisecond):
 			}
+
 			_ = west.Body.Close()
 			<-ended
 		})
@@ -214,11 +223,13 @@ func TestShared_StopClosesStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stream.Close()
+
 	fmt.Fprint(stream, "GET /nodes/east/stream HTTP/1.1\r\nHost: east\r\nAuthorization: alice\r\nConnection: Upgrade\r\nUpgrade: test\r\n\r\n")
 	first := make([]byte, len("HTTP/1.1 101"))
 	if _, err := io.ReadFull(stream, first); err != nil || !strings.HasSuffix(string(first), "101") {
 		t.Fatalf("%q, %v", first, err)
 	}
+
 	stop()
 	if err := stream.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)

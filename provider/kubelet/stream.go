@@ -65,6 +65,7 @@ func (s *streamProxy) findTarget(r *http.Request) (streamTarget, error) {
 	if container != "" && !hasContainer(&pod.Spec, container) {
 		return streamTarget{}, httpError{http.StatusNotFound, fmt.Sprintf("container %q not found in pod %q", container, name)}
 	}
+
 	remote, ok := s.node.RemoteNamespace(namespace)
 	if !ok {
 		return streamTarget{}, httpError{http.StatusNotFound,
@@ -85,6 +86,7 @@ func hasContainer(spec *corev1.PodSpec, name string) bool {
 			}
 		}
 	}
+
 	for i := range spec.EphemeralContainers {
 		if spec.EphemeralContainers[i].Name == name {
 			return true
@@ -98,19 +100,24 @@ func (s *streamProxy) client() (*peerClient, error) {
 	if err := s.node.Lost(); err != nil {
 		return nil, err
 	}
+
 	config := s.node.Remote()
 	if config == nil {
 		return nil, errNotConnected
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.peer != nil && s.peer.config == config {
 		return s.peer, nil
 	}
+
 	p, err := newPeerClient(config, s.responseTimeout)
 	if err != nil {
 		return nil, err
 	}
+
 	s.peer = p
 	return p, nil
 }

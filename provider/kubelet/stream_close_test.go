@@ -26,6 +26,7 @@ func upgrade(t *testing.T, server *httptest.Server) (net.Conn, *http.Response) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
+
 	_, _ = io.WriteString(conn, "POST /exec/shop/web/main?command=cat&input=1 HTTP/1.1\r\nHost: node\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\n")
 	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
@@ -63,12 +64,14 @@ func newUpgradingPeer(t *testing.T) (*rest.Config, <-chan net.Conn) {
 func TestStreams_ClosePropagates(t *testing.T) {
 	ctx, shutdown := context.WithCancel(t.Context())
 	defer shutdown()
+
 	remote, conns := newUpgradingPeer(t)
 	node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: remote}
 	s := httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: node, Auth: allowAll{}, Log: zap.NewNop()}))
 	s.Config.BaseContext = func(net.Listener) context.Context { return ctx }
 	s.StartTLS()
 	t.Cleanup(s.Close)
+
 	for _, row := range []struct {
 		name      string
 		closeSide func(client, peer net.Conn)
@@ -82,8 +85,10 @@ func TestStreams_ClosePropagates(t *testing.T) {
 			if response.StatusCode != http.StatusSwitchingProtocols {
 				t.Fatal(response.Status)
 			}
+
 			peer := <-conns
 			defer func() { _ = peer.Close() }()
+
 			row.closeSide(client, peer)
 			if row.name != "client" {
 				expectClosed(t, client)
@@ -114,14 +119,17 @@ func TestStreams_PeerReceivesAllData(t *testing.T) {
 	if response.StatusCode != http.StatusSwitchingProtocols {
 		t.Fatal(response.Status)
 	}
+
 	peer := <-conns
 	defer func() { _ = peer.Close() }()
+
 	go func() { _, _ = io.Copy(io.Discard, client) }()
 	go func() {
 		_, _ = client.Write(make([]byte, size))
 		_ = client.(*tls.Conn).CloseWrite()
 	}()
 	_ = peer.SetDeadline(time.Now().Add(time.Minute))
+
 	// read slowly, so that data is still in flight when the caller closes
 	received := 0
 	buffer := make([]byte, 512)
@@ -148,6 +156,7 @@ func TestStreams_CallerReceivesAllData(t *testing.T) {
 			if response.StatusCode != http.StatusSwitchingProtocols {
 				t.Fatal(response.Status)
 			}
+
 			peer := (<-conns).(*net.TCPConn)
 			go func() {
 				_, _ = peer.Write(make([]byte, size))
@@ -157,6 +166,7 @@ func TestStreams_CallerReceivesAllData(t *testing.T) {
 				}
 				_ = peer.Close()
 			}()
+
 			go func() {
 				for ping := []byte("ping"); ; {
 					if _, err := client.Write(ping); err != nil {
@@ -164,8 +174,10 @@ func TestStreams_CallerReceivesAllData(t *testing.T) {
 					}
 				}
 			}()
+
 			throttle := time.NewTicker(100 * time.Microsecond) // read more slowly than the peer writes
 			defer throttle.Stop()
+
 			var got int
 			for buffer := make([]byte, 64<<10); ; {
 				n, err := client.Read(buffer)
@@ -175,6 +187,7 @@ func TestStreams_CallerReceivesAllData(t *testing.T) {
 				}
 				<-throttle.C
 			}
+
 			if drains && got != size {
 				t.Errorf("got %d of %d bytes", got, size)
 			}
@@ -195,11 +208,13 @@ func TestStreams_SilentPeer(t *testing.T) {
 			r.SetPathValue("namespace", "shop")
 			r.SetPathValue("pod", "web")
 			r.SetPathValue("container", "main")
+
 			w := httptest.NewRecorder()
 			h(w, r)
 			if got := fmt.Sprintf("%d %s", w.Code, w.Body.String()); w.Code < 502 || !strings.Contains(got, "peer west does not answer: ") {
 				t.Errorf("%s: %s", name, got)
 			}
+
 			s.peer = nil
 			s.responseTimeout = time.Hour
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)

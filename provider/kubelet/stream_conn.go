@@ -35,6 +35,7 @@ func (c *lingeringConn) WriteTo(peer io.Writer) (int64, error) {
 		case <-time.After(lingerTimeout):
 		}
 	}
+
 	return n, err
 }
 

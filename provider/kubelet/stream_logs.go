@@ -30,6 +30,7 @@ func (s *streamProxy) serveLogs(w http.ResponseWriter, r *http.Request) {
 		s.reject(w, "logs", err)
 		return
 	}
+
 	location := p.location(t.namespace, t.pod, "log", logQuery(r.URL.Query(), t.container))
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(pr *httputil.ProxyRequest) {
@@ -59,11 +60,13 @@ func (s *streamProxy) toKubeletResponse(response *http.Response) error {
 	if length := response.Header.Get("Content-Length"); length != "" {
 		header.Set("Content-Length", length)
 	}
+
 	response.Header = header
 	if response.StatusCode < http.StatusBadRequest {
 		response.Body = newReadAheadReader(response.Body)
 		return nil
 	}
+
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxErrorBodySize))
 	_ = response.Body.Close()
 	if err != nil {

@@ -55,10 +55,12 @@ func newPeerClient(config *rest.Config, responseTimeout time.Duration) (*peerCli
 	if err != nil {
 		return nil, fmt.Errorf("parse API server address: %w", err)
 	}
+
 	p := &peerClient{config: config, base: *base, connect: config.Dial}
 	if p.connect == nil {
 		p.connect = (&net.Dialer{KeepAlive: 10 * time.Second}).DialContext
 	}
+
 	proxyFor := config.Proxy
 	if proxyFor == nil {
 		proxyFor = http.ProxyFromEnvironment
@@ -71,6 +73,7 @@ func newPeerClient(config *rest.Config, responseTimeout time.Duration) (*peerCli
 			return nil, err
 		}
 	}
+
 	p.base.Host = hostPort(base)
 	p.base.Path = "/" + strings.TrimPrefix(base.Path, "/")
 	p.base.Scheme = "http" // dial does the TLS handshake, so that connectTimeout covers it
@@ -80,10 +83,12 @@ func newPeerClient(config *rest.Config, responseTimeout time.Duration) (*peerCli
 	}); err != nil {
 		return nil, fmt.Errorf("load credentials: %w", err)
 	}
+
 	headers, err := rest.HTTPWrappersForConfig(config, proxy.MirrorRequest)
 	if err != nil {
 		return nil, fmt.Errorf("load credentials: %w", err)
 	}
+
 	p.upgrade = proxy.NewUpgradeRequestRoundTripper(&http.Transport{DialContext: p.dialUpgrade}, headers)
 	return p, nil
 }
@@ -97,6 +102,7 @@ func http1TLSConfig(config *rest.Config, host string) (*tls.Config, error) {
 	if c == nil { // no TLS options: verify against the system's CAs
 		c = &tls.Config{MinVersion: tls.VersionTLS12}
 	}
+
 	c.ServerName = cmp.Or(c.ServerName, host)
 	c.NextProtos = []string{"http/1.1"}
 	c.ClientSessionCache = tls.NewLRUClientSessionCache(tlsSessionCacheSize)
@@ -120,10 +126,12 @@ func (p *peerClient) location(namespace, pod, subresource string, query url.Valu
 func (p *peerClient) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
+
 	conn, err := p.dialTCP(ctx, address)
 	if err != nil || p.tls == nil {
 		return conn, err
 	}
+
 	tlsConn := tls.Client(conn, p.tls)
 	if err := tlsConn.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()

@@ -20,11 +20,13 @@ func TestPeerClient_ResumesTLSSessions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	location := p.location("west-shop", "web", "log", nil)
 	response, err := (&http.Client{Transport: p.logs}).Get(location.String())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, _ = io.Copy(io.Discard, response.Body)
 	_ = response.Body.Close()
 	conn, err := p.dialUpgrade(t.Context(), "tcp", location.Host)
@@ -32,6 +34,7 @@ func TestPeerClient_ResumesTLSSessions(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
+
 	if state := conn.(*tls.Conn).ConnectionState(); !state.DidResume || state.NegotiatedProtocol == "h2" {
 		t.Errorf("resumed %v, protocol %q", state.DidResume, state.NegotiatedProtocol)
 	}
@@ -75,6 +78,7 @@ func TestPeerClient_UsesTheProxy(t *testing.T) {
 	config := rest.CopyConfig(fake.config())
 	config.Proxy = http.ProxyURL(proxytest.Start(t, "peer.invalid:443", strings.TrimPrefix(config.Host, "https://")))
 	config.ServerName = "127.0.0.1"
+
 	for host, refused := range map[string]bool{"peer.invalid": false, "other.invalid": true} {
 		t.Run(host, func(t *testing.T) {
 			config.Host = "https://" + host
@@ -82,6 +86,7 @@ func TestPeerClient_UsesTheProxy(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			response, err := (&http.Client{Transport: p.logs}).Get(p.location("west-shop", "web", "log", nil).String())
 			if refused {
 				if err == nil || !strings.Contains(err.Error(), "403") || strings.Contains(err.Error(), "secret") {
@@ -92,11 +97,13 @@ func TestPeerClient_UsesTheProxy(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			body, _ := io.ReadAll(response.Body)
 			_ = response.Body.Close()
 			if string(body) != "a line" {
 				t.Errorf("got the log %q", body)
 			}
+
 			conn, err := p.dialUpgrade(t.Context(), "tcp", p.base.Host)
 			if err != nil {
 				t.Fatalf("exec and port-forward: %v", err)

@@ -34,10 +34,12 @@ func TestStreams_PortForward(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	socket, err := portforward.NewSPDYOverWebsocketDialerForStreaming(u, f.caller)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, dialer := range map[string]httpstream.Dialer{
 		"SPDY":      spdy.NewDialerForStreaming(upgrader, &http.Client{Transport: transport}, http.MethodPost, u),
 		"WebSocket": socket,
@@ -50,6 +52,7 @@ func TestStreams_PortForward(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			ended := make(chan error, 1)
 			go func() { ended <- f.ForwardPorts() }()
 			waitForSignal(t, "the forwarder is ready", ready)
@@ -57,9 +60,11 @@ func TestStreams_PortForward(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for range 2 { // sequential connections over the same stream
 				expectEcho(t, fmt.Sprintf("127.0.0.1:%d", ports[0].Local))
 			}
+
 			close(stop)
 			if err := <-ended; err != nil {
 				t.Error(err)
@@ -75,12 +80,14 @@ func expectEcho(t *testing.T, address string) {
 		t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
+
 	if _, err := io.WriteString(conn, "hello\x00"); err != nil {
 		t.Fatal(err)
 	}
 	if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := io.ReadAll(conn)
 	if err != nil || string(got) != "8080:hello\x00" {
 		t.Errorf("%v, %q", err, got)
@@ -128,11 +135,13 @@ func TestStreams_StripsCallerHeaders(t *testing.T) {
 			for name, values := range row.extra {
 				header[name] = values
 			}
+
 			f.get(t, row.path, header)
 			requests := f.peer.receivedRequests()
 			if len(requests) != 1 {
 				t.Fatalf("%d requests at the peer, want 1", len(requests))
 			}
+
 			row.want.Set("Authorization", "Bearer "+tenantToken)
 			row.want.Set("User-Agent", "spillwayd")
 			if diff := cmp.Diff(row.want, requests[0].Header); diff != "" {
@@ -171,6 +180,7 @@ func TestStreams_RejectsUnknownTargetsLocally(t *testing.T) {
 			alone.Namespace = "alone"
 			early.Name = "early"
 			f.node.pods = append(f.node.pods, alone, early)
+
 			code, body := f.get(t, path, upgradeRequest())
 			if got := fmt.Sprintf("%d %s", code, body); got != want {
 				t.Errorf("%s, want %s", got, want)
@@ -188,6 +198,7 @@ func TestStreams_ForwardsPeerErrors(t *testing.T) {
 	if code != http.StatusForbidden || !strings.Contains(body, `"message":"pods \"web\" is forbidden: not this one"`) {
 		t.Errorf("exec: %d %s", code, body)
 	}
+
 	code, body = f.get(t, "/containerLogs/shop/web/init", nil)
 	if code != http.StatusForbidden || body != `pods "web" is forbidden: not this one` {
 		t.Errorf("log: %d %s", code, body)
@@ -195,6 +206,7 @@ func TestStreams_ForwardsPeerErrors(t *testing.T) {
 	if code, body = f.get(t, "/exec/shop/web/main?command=true", nil); code != http.StatusBadRequest || body != "Upgrade request required" {
 		t.Errorf("no upgrade: %d %s", code, body)
 	}
+
 	remote := f.peer.config()
 	remote.BearerToken = "stale"
 	f.node.remote = remote // a new credential needs no new handler
@@ -272,6 +284,7 @@ func TestStreams_LogOptions(t *testing.T) {
 	f.peer.log = func(rw http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(rw, r.URL.Path+" "+r.URL.RawQuery)
 	}
+
 	for query, want := range map[string]string{
 		"": "container=main",
 		"?follow=true&previous=true&timestamps=true&sinceSeconds=5&tailLines=0&limitBytes=9&stream=Stderr": "container=main&follow=true&limitBytes=9&previous=true&sinceSeconds=5&stream=Stderr&tailLines=0&timestamps=true",
@@ -306,17 +319,21 @@ func TestStreams_FollowLog(t *testing.T) {
 			}
 		}
 	}
+
 	ctx, kill := context.WithCancel(t.Context())
 	defer kill()
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, f.kubelet.URL+"/containerLogs/shop/web/main?follow=true", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	response, err := f.kubelet.Client().Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	for _, line := range []string{"a\n", "\x00\xff\n", "c"} {
 		lines <- line
 		got := make([]byte, len(line))
@@ -324,6 +341,7 @@ func TestStreams_FollowLog(t *testing.T) {
 			t.Fatalf("%v, %q, want %q", err, got, line)
 		}
 	}
+
 	kill()
 	waitForSignal(t, "the peer's request is canceled", gone)
 }
@@ -336,11 +354,13 @@ func TestStreams_TruncatedLogIsAnError(t *testing.T) {
 		_ = http.NewResponseController(rw).Flush()
 		panic(http.ErrAbortHandler)
 	}
+
 	response, err := f.kubelet.Client().Get(f.kubelet.URL + "/containerLogs/shop/web/main")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	if body, err := io.ReadAll(response.Body); err == nil {
 		t.Errorf("%q was returned without an error", body)
 	}
@@ -353,6 +373,7 @@ func TestStreams_NoGoroutineLeak(t *testing.T) {
 		_ = http.NewResponseController(rw).Flush()
 		<-r.Context().Done()
 	}
+
 	use := func(n int) {
 		for range n {
 			for _, e := range executors(t, f, "/exec/shop/web/main?command=cat&input=1&output=1") {
@@ -363,6 +384,7 @@ func TestStreams_NoGoroutineLeak(t *testing.T) {
 				kill()
 				_ = hold.Close()
 			}
+
 			ctx, kill := context.WithTimeout(t.Context(), 20*time.Millisecond)
 			r, _ := http.NewRequestWithContext(ctx, http.MethodGet, f.kubelet.URL+"/containerLogs/shop/web/main?follow=true", nil)
 			if response, err := f.kubelet.Client().Do(r); err == nil {
@@ -372,6 +394,7 @@ func TestStreams_NoGoroutineLeak(t *testing.T) {
 			kill()
 		}
 	}
+
 	use(10)
 	deadline := time.After(10 * time.Second)
 	for tick := time.NewTicker(20 * time.Millisecond); ; {
@@ -380,6 +403,7 @@ func TestStreams_NoGoroutineLeak(t *testing.T) {
 		if left == "" {
 			return
 		}
+
 		select {
 		case <-tick.C:
 		case <-deadline:

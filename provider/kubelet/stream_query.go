@@ -52,6 +52,7 @@ func logQuery(query url.Values, container string) url.Values {
 			out[name] = values
 		}
 	}
+
 	if tail := query.Get("tail"); tail == "all" {
 		out.Del("tailLines")
 	} else if tail != "" {
@@ -71,6 +72,7 @@ func upgradeHeader(from http.Header) http.Header {
 			to[name] = slices.Clone(values)
 		}
 	}
+
 	var protocols []string
 	for _, value := range from["Sec-Websocket-Protocol"] {
 		for protocol := range strings.SplitSeq(value, ",") {
@@ -80,6 +82,7 @@ func upgradeHeader(from http.Header) http.Header {
 			}
 		}
 	}
+
 	if len(protocols) > 0 {
 		to.Set("Sec-Websocket-Protocol", strings.Join(protocols, ", "))
 	}

@@ -49,12 +49,14 @@ func (a *readAheadReader) run() {
 func (a *readAheadReader) put(chunk []byte, err error) (more bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for a.err == nil && len(a.buffered)+len(chunk) > maxReadAhead {
 		a.changed.Wait()
 	}
 	if a.err != nil {
 		return false
 	}
+
 	a.buffered = append(a.buffered, chunk...)
 	a.err = err
 	a.changed.Signal()
@@ -65,12 +67,15 @@ func (a *readAheadReader) put(chunk []byte, err error) (more bool) {
 func (a *readAheadReader) Read(b []byte) (int, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for len(a.buffered) == 0 && a.err == nil {
 		a.changed.Wait()
 	}
+
 	if len(a.buffered) == 0 {
 		return 0, a.err
 	}
+
 	n := copy(b, a.buffered)
 	a.buffered = append(a.buffered[:0], a.buffered[n:]...)
 	a.changed.Signal()

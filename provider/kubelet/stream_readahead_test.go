@@ -23,6 +23,7 @@ func TestReadAhead_KeepsBytesInOrder(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			rest, err := io.ReadAll(a)
 			got = append(got, rest...)
 			if err != nil || !bytes.Equal(got, want) {

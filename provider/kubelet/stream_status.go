@@ -89,6 +89,7 @@ func (c *statusConn) Write(p []byte) (int, error) {
 	if !c.active {
 		return c.Conn.Write(p)
 	}
+
 	out := p
 	for rest := p; len(rest) > 0; {
 		n, isFirstData, isEnd := c.frames.scan(rest)
@@ -97,6 +98,7 @@ func (c *statusConn) Write(p []byte) (int, error) {
 		if id := c.errorStream.Load(); id == 0 || c.frames.streamID() != id {
 			continue
 		}
+
 		if isFirstData && c.prefixSent && out[at] == '{' {
 			out = slices.Concat(out[:at], []byte{' '}, out[at+1:])
 			c.prefixSent = false
@@ -105,6 +107,7 @@ func (c *statusConn) Write(p []byte) (int, error) {
 			c.prefixSent = true
 		}
 	}
+
 	if _, err := c.Conn.Write(out); err != nil {
 		return 0, err
 	}
@@ -140,11 +143,13 @@ func (s *frameScanner) scan(p []byte) (n int, isFirstData, isEnd bool) {
 	if s.ended {
 		*s = frameScanner{}
 	}
+
 	n = frameHeaderSize - s.read
 	if n <= 0 {
 		n = s.size() - s.read
 		isFirstData = s.read == frameHeaderSize && s.start[0]&0x80 == 0
 	}
+
 	n = min(n, len(p))
 	copy(s.start[min(s.read, len(s.start)):], p[:n])
 	s.read += n

@@ -25,11 +25,13 @@ func TestStreams_CutCommandFails(t *testing.T) {
 			}
 		}
 	})
+
 	for _, path := range []string{"/exec/shop/web/main?command=cat&input=1&output=1", "/attach/shop/web/main?input=1&output=1"} {
 		executor, err := remotecommand.NewSPDYExecutor(f.caller, http.MethodPost, f.url(t, path))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		in, stdin := io.Pipe()
 		stdout, out := io.Pipe()
 		go func() {
@@ -38,6 +40,7 @@ func TestStreams_CutCommandFails(t *testing.T) {
 			_, _ = stdout.Read(make([]byte, 1))
 			_ = (<-hijacked).(*tls.Conn).NetConn().Close()
 		}()
+
 		err = executor.StreamWithContext(t.Context(), remotecommand.StreamOptions{Stdin: in, Stdout: out})
 		if err == nil || !strings.Contains(err.Error(), "the connection to the pod was lost") {
 			t.Errorf("%s: the error is %v", path, err)
@@ -68,11 +71,13 @@ func TestStatusConn_Write(t *testing.T) {
 				fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nX-Stream-Protocol-Version: %s\r\n\r\n", protocol)
 				buffer.written.Reset()
 				conn.errorStream.Store(1)
+
 				for part := range slices.Chunk(sent, size) {
 					if n, err := conn.Write(part); n != len(part) || err != nil {
 						t.Fatalf("wrote %d of %d bytes: %v", n, len(part), err)
 					}
 				}
+
 				if got := buffer.written.Bytes(); !bytes.Equal(got, want) {
 					t.Fatalf("%s in writes of %d bytes:\n%q, want\n%q", protocol, size, got, want)
 				}
@@ -90,11 +95,13 @@ func TestDrain(t *testing.T) {
 			terminating := make(chan struct{})
 			s.cfg.Drain = NewDrain(terminating)
 			port, stop := startNode(t, s, "east")
+
 			stream, err := get(t, client, port, "/hang")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer stream.Body.Close()
+
 			close(terminating)
 			stop()
 			expectNodeName(t, client, port, "east") // over the stream's connection
@@ -103,6 +110,7 @@ func TestDrain(t *testing.T) {
 				deadline = deadline.Add(time.Hour)
 				go stream.Body.Close()
 			}
+
 			s.cfg.Drain.Wait(deadline)
 			if _, err := io.ReadAll(stream.Body); err == nil {
 				t.Error("an aborted response looks complete")

@@ -22,6 +22,7 @@ func executors(t *testing.T, f *fixture, path string) map[string]remotecommand.E
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	socket, err := remotecommand.NewWebSocketExecutor(f.caller, http.MethodGet, u.String())
 	if err != nil {
 		t.Fatal(err)
@@ -64,6 +65,7 @@ func TestStreams_HalfCloseAndBinaryData(t *testing.T) {
 	in := make([]byte, 8<<20)
 	random := rand.NewChaCha8([32]byte{1})
 	_, _ = random.Read(in)
+
 	for _, path := range []string{"/exec/shop/web/main?command=cat&input=1&output=1", "/attach/shop/web/main?input=1&output=1"} {
 		for name, e := range executors(t, f, path) {
 			t.Run(name+path, func(t *testing.T) {
@@ -112,8 +114,10 @@ func TestStreams_ClientDisconnectStopsProcess(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, kill := context.WithCancel(t.Context())
 			defer kill()
+
 			in, keyboard := io.Pipe()
 			defer func() { _ = keyboard.Close() }()
+
 			out, screen := io.Pipe()
 			done := make(chan struct{})
 			go func() {
@@ -124,6 +128,7 @@ func TestStreams_ClientDisconnectStopsProcess(t *testing.T) {
 			if _, err := io.ReadFull(out, make([]byte, 1)); err != nil {
 				t.Fatal(err)
 			}
+
 			kill()
 			waitForSignal(t, "the client returns", done)
 			waitForSignal(t, "the process exits", f.peer.exited)

@@ -106,21 +106,26 @@ func (u *usageCache) scraperFor(node Node) (*peerScraper, error) {
 	if remote == nil {
 		return nil, fmt.Errorf("peer %s is not connected yet", node.Peer())
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	existing := u.peers[node.Peer()]
 	if existing != nil && existing.remote == remote {
 		return existing, nil
 	}
+
 	scraper, err := newPeerScraper(node.Peer(), remote)
 	if err != nil {
 		return nil, err
 	}
+
 	scraper.cfg = u.cfg
 	scraper.nextSeq = u.nextSeq
 	if existing != nil {
 		existing.close()
 	}
+
 	u.peers[node.Peer()] = scraper
 	return scraper, nil
 }

@@ -46,6 +46,7 @@ func metricKindOf(name string) metricKind {
 	case "node_cpu_usage_seconds_total", "node_memory_working_set_bytes", "node_swap_usage_bytes", "resource_scrape_error":
 		return metricNode
 	}
+
 	return metricOther
 }
 
@@ -91,20 +92,24 @@ func (p *metricIndex) podUsage(pod localPod) podUsage {
 		if kind == metricOther {
 			continue
 		}
+
 		value, millis, ok := parseValue(p.tail(i))
 		if !ok {
 			continue
 		}
+
 		values[kind] += value
 		known[kind] = true
 		u.millis = max(u.millis, millis)
 	}
+
 	preferPodLevel := func(podKind, kind metricKind) (uint64, bool) {
 		if known[podKind] {
 			kind = podKind
 		}
 		return uint64(math.Round(min(values[kind], maxSampleValue))), known[kind]
 	}
+
 	values[metricPodCPU] *= 1e9
 	values[metricContainerCPU] *= 1e9
 	u.podLevel = known[metricPodCPU]
@@ -122,6 +127,7 @@ func parseValue(tail []byte) (value float64, millis int64, ok bool) {
 	if err != nil || math.IsNaN(value) || value < 0 {
 		return 0, 0, false
 	}
+
 	stamp = bytes.TrimSpace(stamp)
 	if len(stamp) > 0 {
 		if millis, err = strconv.ParseInt(string(stamp), 10, 64); err != nil {
@@ -158,6 +164,7 @@ func (a *usageAccumulator) add(seq uint64, now time.Time, millis int64, pods []p
 	if seq <= a.lastSeq {
 		return a.sum
 	}
+
 	a.lastSeq = seq
 	sum := nodeUsage{started: a.started}
 	for i := range pods {
@@ -169,6 +176,7 @@ func (a *usageAccumulator) add(seq uint64, now time.Time, millis int64, pods []p
 		sum.swapKnown = sum.swapKnown || pod.swapKnown
 		sum.millis = max(sum.millis, pod.millis)
 	}
+
 	sum.millis = cmp.Or(sum.millis, millis)
 	sum.millis = max(sum.millis, a.sum.millis) // scrapers reject timestamps that go backwards
 	for name, pod := range a.pods {
@@ -179,6 +187,7 @@ func (a *usageAccumulator) add(seq uint64, now time.Time, millis int64, pods []p
 		}
 		sum.cpu += pod.cpu
 	}
+
 	sum.cpu += a.retiredCPU
 	a.sum = sum
 	return sum
@@ -190,6 +199,7 @@ func (a *usageAccumulator) observe(pod *podUsage, now time.Time) {
 	if !pod.cpuKnown {
 		return
 	}
+
 	counter, known := a.pods[pod.pod]
 	switch {
 	case known && counter.podLevel && !pod.podLevel:

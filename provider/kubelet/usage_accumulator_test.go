@@ -21,11 +21,13 @@ func TestUsageAccumulator(t *testing.T) {
 		pods  []podUsage
 		want  float64
 	}
+
 	containers := func(name string, seconds float64) podUsage {
 		u := podCPU(name, seconds)
 		u.podLevel = false
 		return u
 	}
+
 	unknown := podUsage{pod: podName{"shop", "a"}}
 	for name, steps := range map[string][]step{
 		"two running pods": {{0, []podUsage{podCPU("a", 1), podCPU("b", 2)}, 3},
@@ -68,6 +70,7 @@ func TestUsageAccumulator_IgnoresOutdatedScrapes(t *testing.T) {
 			t.Errorf("scrape %d: %d", scrape, got.cpu)
 		}
 	}
+
 	if got := tally.add(3, now, 0, []podUsage{podCPU("a", 11)}); got.cpu != 11e9 {
 		t.Errorf("scrape 3: %d", got.cpu)
 	}
@@ -99,6 +102,7 @@ func TestUsage_NodeCPUIsMonotonic(t *testing.T) {
 		}
 		return http.StatusOK, text
 	})}
+
 	u := NewUsage(UsageConfig{Now: func() time.Time { return now }})
 	used := map[string]float64{}
 	var lastText, lastSummary float64
@@ -114,26 +118,31 @@ func TestUsage_NodeCPUIsMonotonic(t *testing.T) {
 				used[name] += random.Float64()
 			}
 		}
+
 		var lines strings.Builder
 		node.pods = nil
 		for name, seconds := range used {
 			fmt.Fprintf(&lines, "pod_cpu_usage_seconds_total{namespace=\"home-shop\",pod=%q} %g %d\n", name, seconds, now.UnixMilli())
 			node.pods = append(node.pods, usagePod("shop", name, "uid"))
 		}
+
 		text = lines.String()
 		got := nodeCPU(t, u, node)
 		summary, err := u.Summary(t.Context(), node)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		sum := float64(*summary.Node.CPU.UsageCoreNanoSeconds)
 		if got < lastText || sum < lastSummary {
 			t.Fatalf("round %d: fell from %g to %g, or from %g to %g", round, lastText, got, lastSummary, sum)
 		}
+
 		lastText = got
 		lastSummary = sum
 		now = now.Add(10 * time.Second)
 	}
+
 	if lastText == 0 || lastSummary == 0 {
 		t.Error("no CPU usage was reported")
 	}
@@ -177,6 +186,7 @@ func peerText(pods int) string {
 				family, i%2, i/2/20, i/2, i)
 		}
 	}
+
 	for _, family := range []string{"pod_cpu_usage_seconds_total", "pod_memory_working_set_bytes", "pod_swap_usage_bytes"} {
 		fmt.Fprintf(&text, "# HELP %s [STABLE] Something\n# TYPE %s counter\n", family, family)
 		for i := range pods {
@@ -193,6 +203,7 @@ func BenchmarkUsage_Resource(b *testing.B) {
 	for i := range 100 {
 		node.pods = append(node.pods, usagePod(fmt.Sprint("ns", i*5), fmt.Sprint("pod-", i*100), "aaaaaaaa-0000-4000-8000-000000000001"))
 	}
+
 	u := NewUsage(UsageConfig{Now: fixedClock})
 	b.ReportAllocs()
 	for b.Loop() {

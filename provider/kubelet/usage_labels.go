@@ -30,6 +30,7 @@ func parseLabelBlock(text string) (b labelBlock, pod podName, ok bool) {
 			}
 		}
 	}
+
 	_, ok = labels.Rest()
 	return b, pod, ok
 }
@@ -56,6 +57,7 @@ func isUID(text string) bool {
 	if separator != '-' && separator != '_' {
 		return false
 	}
+
 	for i := range len(text) {
 		switch i {
 		case 8, 13, 18, 23:
@@ -68,6 +70,7 @@ func isUID(text string) bool {
 			}
 		}
 	}
+
 	return true
 }
 
@@ -85,6 +88,7 @@ func (b *labelBlock) appendRewritten(out []byte, namespace, uid string) []byte {
 	if b.namespace < b.uid {
 		putNamespace()
 	}
+
 	out = append(out, b.text[last:b.uid]...)
 	last = b.uid + uidLength
 	separator := b.text[b.uid+8]
@@ -95,6 +99,7 @@ func (b *labelBlock) appendRewritten(out []byte, namespace, uid string) []byte {
 			out = append(out, uid[i])
 		}
 	}
+
 	if b.namespace > b.uid {
 		putNamespace()
 	}

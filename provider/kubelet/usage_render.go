@@ -60,11 +60,13 @@ func (p *metricIndex) render(pods []localPod, nodeMetrics []nodeFamily) []byte {
 			}
 			out = append(append(out, family.helpLine...), family.typeLine...)
 		}
+
 		pod := &pods[sel.pod]
 		out = append(out, sample.name...)
 		out = p.blocks[line.block].appendRewritten(out, pod.namespace, pod.uid)
 		out = append(append(out, p.tail(index)...), '\n')
 	}
+
 	for _, family := range nodeMetrics {
 		out = family.append(out)
 	}
@@ -101,6 +103,7 @@ func (p *metricIndex) estimateSize(selected []selectedLine, nodeMetrics []nodeFa
 		}
 		n += len(sample.name) + len(p.blocks[line.block].text) + len(p.tail(int32(uint32(sel.order)))) + 8
 	}
+
 	return n
 }
 
@@ -118,15 +121,18 @@ func nodeFamilies(total nodeUsage, partial bool) []nodeFamily {
 		{"node_memory_working_set_bytes", "# HELP node_memory_working_set_bytes [STABLE] Current working set of the node in bytes\n" +
 			"# TYPE node_memory_working_set_bytes gauge\n", withTimestamp(float64(total.memory.workingSet))},
 	}
+
 	if total.swapKnown {
 		nodeMetrics = append(nodeMetrics,
 			nodeFamily{"node_swap_usage_bytes", "# HELP node_swap_usage_bytes [ALPHA] Current swap usage of the node in bytes. " +
 				"Reported only on non-windows systems\n# TYPE node_swap_usage_bytes gauge\n", withTimestamp(float64(total.swap))})
 	}
+
 	failed := " 0\n"
 	if partial {
 		failed = " 1\n"
 	}
+
 	return append(nodeMetrics, nodeFamily{"resource_scrape_error",
 		"# HELP resource_scrape_error [STABLE] 1 if there was an error while getting container metrics, " +
 			"0 otherwise\n# TYPE resource_scrape_error gauge\n", failed})

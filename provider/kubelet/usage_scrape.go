@@ -107,16 +107,19 @@ type peerScraper struct {
 func newPeerScraper(peer string, remote *rest.Config) (*peerScraper, error) {
 	config := rest.CopyConfig(remote)
 	config.DisableCompression = false
+
 	// The innermost wrapper sees the request last, after any other wrapper has added the token.
 	config.WrapTransport = transport.Wrappers(repeatToken, config.WrapTransport)
 	client, err := rest.HTTPClientFor(config)
 	if err != nil {
 		return nil, fmt.Errorf("create client for peer %s: %w", peer, err)
 	}
+
 	base, _, err := rest.DefaultServerUrlFor(config)
 	if err != nil {
 		return nil, fmt.Errorf("create client for peer %s: %w", peer, err)
 	}
+
 	// Following a redirect would leak the token.
 	client = &http.Client{Transport: client.Transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
@@ -166,6 +169,7 @@ func (p *peerScraper) get(ctx context.Context, kind usageKind) (*scrapeResult, e
 	if res := p.cached(kind); res != nil {
 		return res, res.err
 	}
+
 	shared := context.WithoutCancel(ctx)
 	result := p.group.DoChan(string(kind), func() (any, error) {
 		if res := p.cached(kind); res != nil { // another scrape has just finished
@@ -175,8 +179,10 @@ func (p *peerScraper) get(ctx context.Context, kind usageKind) (*scrapeResult, e
 		p.store(res)
 		return res, nil
 	})
+
 	timeout := time.NewTimer(scrapeTimeout) // a token source may block regardless of the context
 	defer timeout.Stop()
+
 	select {
 	case <-ctx.Done():
 		return nil, ctx.Err()
@@ -218,8 +224,10 @@ func (p *peerScraper) fetch(ctx context.Context, kind usageKind) *scrapeResult {
 	res.sampledMillis = res.startedAt.UnixMilli()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	timeout := time.AfterFunc(scrapeTimeout, func() { cancel(errScrapeTimeout) })
 	defer timeout.Stop()
+
 	if err := p.read(ctx, cancel, res); err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
@@ -230,6 +238,7 @@ func (p *peerScraper) fetch(ctx context.Context, kind usageKind) *scrapeResult {
 			res.err = fmt.Errorf("scrape peer %s (%s): %w", p.peer, kind, err)
 		}
 	}
+
 	return res
 }
 
@@ -239,18 +248,23 @@ func (p *peerScraper) read(ctx context.Context, cancel context.CancelCauseFunc, 
 	if err != nil {
 		return err
 	}
+
 	headerTimer := time.AfterFunc(scrapeHeaderTimeout, func() { cancel(errScrapeTimeout) })
 	defer headerTimer.Stop()
+
 	response, err := p.client.Do(request)
 	if err != nil {
 		p.close() // pooled connections may be dead after an outage
 		return err
 	}
+
 	headerTimer.Stop()
 	defer func() { _ = response.Body.Close() }()
+
 	if response.StatusCode != http.StatusOK {
 		return p.responseError(response)
 	}
+
 	res.readHeader(response.Header)
 	body := &limitedReader{reader: response.Body, remaining: responseSizeLimit(p.podCount())}
 	if res.kind == kindSummary {
@@ -261,6 +275,7 @@ func (p *peerScraper) read(ctx context.Context, cancel context.CancelCauseFunc, 
 		p.cfg.Log.Warn("ignoring malformed lines in a peer's usage metrics", zap.String("peer", p.peer),
 			zap.String("kind", string(res.kind)), zap.Int("lines", res.metrics.malformed))
 	}
+
 	return err
 }
 

@@ -39,6 +39,7 @@ func TestUsage_RepeatsTheToken(t *testing.T) {
 	if err := os.WriteFile(file, []byte("of-a-file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	source := oauth2.StaticTokenSource(&oauth2.Token{AccessToken: "of-a-source"})
 	for name, row := range map[string]struct {
 		config rest.Config
@@ -61,6 +62,7 @@ func TestUsage_RepeatsTheToken(t *testing.T) {
 				_, _ = io.WriteString(w, onePod)
 			}))
 			defer server.Close()
+
 			config := row.config
 			config.Host = server.URL
 			config.CAData = certificateOf(server)
@@ -68,6 +70,7 @@ func TestUsage_RepeatsTheToken(t *testing.T) {
 			node := onePodNode("west", &config)
 			u := NewUsage(UsageConfig{}).(*usageCache)
 			defer func() { u.peers["west"].close() }()
+
 			if _, err := u.Resource(t.Context(), node); err != nil {
 				t.Fatal(err)
 			}
@@ -80,6 +83,7 @@ func TestUsage_RepeatsTheToken(t *testing.T) {
 			if want := "/api/v1/namespaces/spillway-system/services/https:spillway-usage:usage/proxy/v1/resource"; path != want {
 				t.Errorf("%s, want %s", path, want)
 			}
+
 			if !strings.Contains(seen.Get("Accept-Encoding"), "gzip") {
 				t.Error("gzip was not requested")
 			}
@@ -114,6 +118,7 @@ func TestUsage_Gzip(t *testing.T) {
 		_ = zipped.Close()
 	}))
 	defer server.Close()
+
 	node := onePodNode("west", &rest.Config{Host: server.URL})
 	u := NewUsage(UsageConfig{})
 	got, err := u.Resource(t.Context(), node)
@@ -123,6 +128,7 @@ func TestUsage_Gzip(t *testing.T) {
 	if !strings.HasSuffix(string(got), "resource_scrape_error 1\n") {
 		t.Errorf("two nodes failed, but resource_scrape_error is not 1:\n%s", got)
 	}
+
 	node = &usageNode{name: "empty", peer: "west", remote: node.remote}
 	if got, err = u.Resource(t.Context(), node); err != nil || !strings.Contains(string(got), "node_cpu_usage_seconds_total 0 1234\n") {
 		t.Errorf("an empty node must have the scrape's timestamp: %v\n%s", err, got)
@@ -144,6 +150,7 @@ func TestUsage_CallersShareOneRequest(t *testing.T) {
 		_, _ = io.WriteString(w, onePod)
 	}))
 	defer server.Close()
+
 	u := NewUsage(UsageConfig{Now: fixedClock})
 	remote := &rest.Config{Host: server.URL}
 	var readers sync.WaitGroup
@@ -158,6 +165,7 @@ func TestUsage_CallersShareOneRequest(t *testing.T) {
 			}
 		})
 	}
+
 	close(release)
 	readers.Wait()
 	for _, kind := range []string{"resource", "cadvisor", "summary"} {
@@ -194,6 +202,7 @@ func TestUsage_ScrapesOncePerInterval(t *testing.T) {
 				t.Errorf("%d requests, want %d", got, want)
 			}
 		}
+
 		expectRequests(1)
 		sleep(9 * time.Second)
 		expectRequests(1)
@@ -203,14 +212,17 @@ func TestUsage_ScrapesOncePerInterval(t *testing.T) {
 		if got := requests.Load(); got != 2 {
 			t.Errorf("%d requests without callers", got-2)
 		}
+
 		synctest.Wait()
 		peer := u.peers["west"]
 		peer.mu.Lock()
 		cached := len(peer.results)
 		peer.mu.Unlock()
+
 		if cached != 0 {
 			t.Errorf("%d results still cached without callers", cached)
 		}
+
 		expectRequests(3)
 		node.remote = rest.CopyConfig(node.remote) // a new configuration
 		expectRequests(4)
@@ -235,12 +247,14 @@ func TestUsage_SubtractsSampleAge(t *testing.T) {
 					response.Header.Set(headerScraped, fmt.Sprint(peerNow.Add(-row.age).UnixMilli()))
 					return response, nil
 				}))
+
 				expectRequests := func(want int32) {
 					t.Helper()
 					if _, err := u.Resource(t.Context(), node); err != nil || requests.Load() != want {
 						t.Errorf("%v, %d requests, want %d", err, requests.Load(), want)
 					}
 				}
+
 				expectRequests(1)
 				sleep(row.ttl - time.Nanosecond)
 				expectRequests(1)
@@ -294,6 +308,7 @@ func TestUsage_Errors(t *testing.T) {
 						t.Errorf("%d requests, want %d", got, want)
 					}
 				}
+
 				expectRequests(1)
 				sleep(row.ttl - time.Nanosecond)
 				expectRequests(1)
@@ -314,6 +329,7 @@ func TestUsage_Lost(t *testing.T) {
 	if _, err := u.Summary(t.Context(), node); fmt.Sprint(err) != "peer west does not answer: no answer since 12:00" {
 		t.Error(err)
 	}
+
 	node.lost = nil
 	node.remote = nil
 	if _, err := u.Cadvisor(t.Context(), node); fmt.Sprint(err) != "peer west is not connected yet" {
@@ -384,8 +400,10 @@ func TestUsage_CallerCancels(t *testing.T) {
 				return usageResponse(r, http.StatusOK, onePod), nil
 			}
 		}))
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		if _, err := u.Resource(ctx, node); !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
@@ -410,9 +428,11 @@ func TestUsage_TruncatedResponse(t *testing.T) {
 		_ = http.NewResponseController(w).Flush()
 		panic(http.ErrAbortHandler)
 	}))
+
 	server.TLS = &tls.Config{}
 	server.StartTLS()
 	defer server.Close()
+
 	config := &rest.Config{Host: server.URL}
 	config.CAData = certificateOf(server)
 	if text, err := NewUsage(UsageConfig{}).Resource(t.Context(), onePodNode("west", config)); err == nil {

@@ -21,6 +21,7 @@ func parseSummary(r io.Reader) (*podStats, error) {
 	if err := json.NewDecoder(r).Decode(&summary); err != nil {
 		return nil, err
 	}
+
 	stats := make(podStats, len(summary.Pods))
 	for i := range summary.Pods {
 		pod := &summary.Pods[i]
@@ -30,6 +31,7 @@ func parseSummary(r io.Reader) (*podStats, error) {
 			stats[name] = pod
 		}
 	}
+
 	return &stats, nil
 }
 
@@ -49,6 +51,7 @@ func (s podStats) forPods(pods []localPod) ([]statsv1alpha1.PodStats, []podUsage
 		stats = append(stats, local)
 		usages = append(usages, usageFromStats(podName{pod.namespace, pod.twin.name}, twin))
 	}
+
 	return stats, usages
 }
 
@@ -70,14 +73,17 @@ func usageFromStats(name podName, pod *statsv1alpha1.PodStats) podUsage {
 	if u.podLevel {
 		u.addCPU(pod.CPU)
 	}
+
 	hasMemory := pod.Memory != nil && pod.Memory.WorkingSetBytes != nil
 	if hasMemory {
 		u.addMemory(pod.Memory)
 	}
+
 	hasSwap := pod.Swap != nil && pod.Swap.SwapUsageBytes != nil
 	if hasSwap {
 		u.addSwap(pod.Swap)
 	}
+
 	for i := range pod.Containers {
 		container := &pod.Containers[i]
 		if !u.podLevel && container.CPU != nil {
@@ -90,6 +96,7 @@ func usageFromStats(name podName, pod *statsv1alpha1.PodStats) podUsage {
 			u.addSwap(container.Swap)
 		}
 	}
+
 	return u
 }
 
@@ -134,6 +141,7 @@ func nodeStats(name string, total nodeUsage) statsv1alpha1.NodeStats {
 			Time: timestamp, UsageBytes: &total.memory.usage, WorkingSetBytes: &total.memory.workingSet, RSSBytes: &total.memory.rss,
 		},
 	}
+
 	if total.swapKnown {
 		stats.Swap = &statsv1alpha1.SwapStats{Time: timestamp, SwapUsageBytes: &total.swap}
 	}

@@ -132,16 +132,19 @@ func TestUsage_Golden(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		goldenUsage(t, node.name+".resource.txt", resource)
 		cadvisor, err := u.Cadvisor(t.Context(), node)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		goldenUsage(t, node.name+".cadvisor.txt", cadvisor)
 		summary, err := u.Summary(t.Context(), node)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text, err := json.MarshalIndent(summary, "", " ")
 		if err != nil {
 			t.Fatal(err)
@@ -165,6 +168,7 @@ func TestUsage_PreservesPeerValues(t *testing.T) {
 				}
 				return labels["pod"] != "stray"
 			})
+
 			var got []string
 			u := NewUsage(UsageConfig{Now: fixedClock})
 			for _, node := range []*usageNode{a, b} {
@@ -174,6 +178,7 @@ func TestUsage_PreservesPeerValues(t *testing.T) {
 				}
 				got = append(got, seriesOf(t, text, func(labels map[string]string) bool { return labels["namespace"] != "" })...)
 			}
+
 			slices.Sort(got)
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("-peer +home:\n%s", diff)
@@ -203,6 +208,7 @@ func seriesOf(t *testing.T, text []byte, keep func(map[string]string) bool) []st
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, text)
 	}
+
 	var out []string
 	for name, family := range families {
 		for _, metric := range family.Metric {
@@ -216,6 +222,7 @@ func seriesOf(t *testing.T, text []byte, keep func(map[string]string) bool) []st
 			}
 		}
 	}
+
 	slices.Sort(out)
 	return out
 }
@@ -231,18 +238,21 @@ func TestUsage_KubeletOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var families []string
 	for line := range strings.Lines(string(text)) {
 		if rest, ok := strings.CutPrefix(line, "# TYPE "); ok {
 			families = append(families, strings.Fields(rest)[0])
 		}
 	}
+
 	want := []string{
 		"container_cpu_usage_seconds_total", "container_memory_working_set_bytes", "container_start_time_seconds",
 		"container_swap_usage_bytes",
 		"node_cpu_usage_seconds_total", "node_memory_working_set_bytes", "node_swap_usage_bytes",
 		"pod_cpu_usage_seconds_total", "pod_memory_working_set_bytes", "pod_swap_usage_bytes", "resource_scrape_error",
 	}
+
 	if diff := cmp.Diff(want, families); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
@@ -301,6 +311,7 @@ func TestUsage_SummaryUsesNewestPod(t *testing.T) {
 		body := `{"pods":[` + fmt.Sprintf(order, older, newest) + `]}`
 		node := &usageNode{name: "n", peer: "west", pods: []*corev1.Pod{usagePod("shop", "p", "uid")}}
 		node.remote = fakeRemote(func(string) (int, string) { return http.StatusOK, body })
+
 		got, err := NewUsage(UsageConfig{}).Summary(t.Context(), node)
 		if err != nil {
 			t.Fatal(err)
@@ -356,6 +367,7 @@ func FuzzParseMetrics(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		var pods []localPod
 		for pod := range p.pods {
 			pods = append(pods, localPod{twin: pod, namespace: "n", uid: "u"})

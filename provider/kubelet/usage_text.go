@@ -100,9 +100,11 @@ func parseMetrics(r io.Reader) (*metricIndex, error) {
 			return nil, fmt.Errorf("more than %d bytes of samples", maxIndexBytes)
 		}
 	}
+
 	if err := lines.Err(); err != nil {
 		return nil, err
 	}
+
 	p.rankFamilies()
 	return p.metricIndex, nil
 }
@@ -116,14 +118,17 @@ func (p *metricParser) parseLine(text []byte) bool {
 		p.parseComment(text)
 		return true
 	}
+
 	open := bytes.IndexByte(text, '{')
 	if open < 0 {
 		return true // no labels, so no pod
 	}
+
 	end := exposition.BlockEnd(text[open:])
 	if open == 0 || end < 0 {
 		return false
 	}
+
 	end += open
 	index, ok := p.internBlock(text[open:end])
 	if !ok {
@@ -135,6 +140,7 @@ func (p *metricParser) parseLine(text []byte) bool {
 	if sample := p.internSampleName(text[:open]); p.sampleNames[sample].kind != metricNode {
 		p.addLine(sample, index, text[end:])
 	}
+
 	return true
 }
 
@@ -148,6 +154,7 @@ func (p *metricParser) addLine(sample, index int32, tail []byte) {
 		}
 		return
 	}
+
 	lineIndex := int32(len(p.lines))
 	l := sampleLine{sample: sample, block: index, next: -1}
 	l.tail, l.tailEnd = p.storeTail(tail)
@@ -158,6 +165,7 @@ func (p *metricParser) addLine(sample, index int32, tail []byte) {
 	} else {
 		p.lines[c.last].next = lineIndex
 	}
+
 	c.last = lineIndex
 	b.last = lineIndex
 }
@@ -185,10 +193,12 @@ func (p *metricParser) parseComment(text []byte) {
 	if !ok {
 		return
 	}
+
 	p.currentFamily = -1
 	if len(h.Family) == 0 {
 		return
 	}
+
 	p.currentFamily = p.internFamily(string(h.Family))
 	f := &p.families[p.currentFamily]
 	switch {
@@ -215,10 +225,12 @@ func (p *metricParser) internSampleName(name []byte) int32 {
 	if index, ok := p.sampleIndex[string(name)]; ok {
 		return index
 	}
+
 	s := sampleName{name: string(name), kind: metricKindOf(string(name)), family: p.currentFamily}
 	if s.family < 0 || !exposition.InFamily(name, p.families[s.family].name, p.families[s.family].metricType) {
 		s.family = p.internFamily(s.name)
 	}
+
 	index := int32(len(p.sampleNames))
 	p.sampleNames = append(p.sampleNames, s)
 	p.sampleIndex[s.name] = index
@@ -230,15 +242,18 @@ func (p *metricParser) internBlock(text []byte) (int32, bool) {
 	if index, ok := p.blockIndex[string(text)]; ok {
 		return index, true
 	}
+
 	b, pod, ok := parseLabelBlock(string(text))
 	if !ok {
 		return 0, false
 	}
+
 	b.pod = -1
 	b.last = -1
 	if pod.namespace != "" && pod.name != "" {
 		b.pod = p.internPod(pod)
 	}
+
 	index := int32(len(p.blocks))
 	p.blocks = append(p.blocks, b)
 	p.blockIndex[b.text] = index

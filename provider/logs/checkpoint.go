@@ -66,13 +66,16 @@ func (s *checkpointStore) load(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("get checkpoint ConfigMap %s/%s: %w", s.cfg.Namespace, checkpointConfigMap, err)
 	}
+
 	loaded, err := decodeCheckpoints(config.BinaryData[checkpointKey])
 	if err != nil {
 		s.cfg.Log.Warn("cannot decode the checkpoints; all available logs will be sent again", zap.Error(err))
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.loaded = loaded
 	return nil
 }
@@ -111,6 +114,7 @@ func (s *checkpointStore) markSent(chunks []*chunk) {
 func (s *checkpointStore) run(ctx context.Context) {
 	ticker := time.NewTicker(checkpointInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -129,6 +133,7 @@ func (s *checkpointStore) save(ctx context.Context) error {
 	if all == nil {
 		return nil
 	}
+
 	text, dropped, err := encodeCheckpoints(all, maxCheckpointSize)
 	if err == nil {
 		config := applycore.ConfigMap(checkpointConfigMap, s.cfg.Namespace).WithBinaryData(map[string][]byte{checkpointKey: text})
@@ -141,6 +146,7 @@ func (s *checkpointStore) save(ctx context.Context) error {
 		s.mu.Unlock()
 		return fmt.Errorf("write ConfigMap %s/%s: %w", s.cfg.Namespace, checkpointConfigMap, err)
 	}
+
 	if dropped > 0 {
 		s.cfg.Log.Warn("too many containers to checkpoint; a restart would send the logs of the least recently active ones again",
 			zap.Int("containers", dropped))
@@ -152,13 +158,16 @@ func (s *checkpointStore) save(ctx context.Context) error {
 func (s *checkpointStore) snapshot() map[string][]span {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.dirty {
 		return nil
 	}
+
 	s.dirty = false
 	if time.Since(s.started) > unclaimedRetention {
 		s.loaded = map[string][]span{}
 	}
+
 	all := maps.Clone(s.loaded)
 	for key, cp := range s.byKey {
 		if cp.released {
@@ -183,6 +192,7 @@ func encodeCheckpoints(all map[string][]span, limit int) (text []byte, dropped i
 				encoded[key] = append(encoded[key], [3]int64{sp.From, sp.To, int64(sp.Last)})
 			}
 		}
+
 		var b bytes.Buffer
 		zip := gzip.NewWriter(&b)
 		if err := json.NewEncoder(zip).Encode(encoded); err != nil {
@@ -203,14 +213,17 @@ func decodeCheckpoints(text []byte) (map[string][]span, error) {
 	if len(text) == 0 {
 		return all, nil
 	}
+
 	zip, err := gzip.NewReader(bytes.NewReader(text))
 	if err != nil {
 		return nil, err
 	}
+
 	var encoded map[string][][3]int64
 	if err := json.NewDecoder(zip).Decode(&encoded); err != nil {
 		return nil, err
 	}
+
 	for key, list := range encoded {
 		for _, sp := range list {
 			all[key] = append(all[key], span{From: sp[0], To: sp[1], Last: int(sp[2])})

@@ -19,10 +19,12 @@ func Client(config *rest.Config) (*kubernetes.Clientset, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)
 	}
+
 	proxy := config.Proxy
 	if proxy == nil {
 		proxy = http.ProxyFromEnvironment
 	}
+
 	transport, err := rest.HTTPWrappersForConfig(config, &http.Transport{
 		Proxy: proxy, TLSClientConfig: tls, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute,
 		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamReceiveBufferSize, SendPingTimeout: 30 * time.Second,
@@ -31,6 +33,7 @@ func Client(config *rest.Config) (*kubernetes.Clientset, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)
 	}
+
 	client, err := kubernetes.NewForConfigAndClient(config, &http.Client{Transport: transport})
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)

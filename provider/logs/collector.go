@@ -66,8 +66,10 @@ func (c *Collector) Run(ctx context.Context) error {
 	if err := c.checkpoints.load(ctx); err != nil {
 		return err
 	}
+
 	readCtx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	c.running.Go(func() { c.checkpoints.run(readCtx) })
 	nodes := informer.New(informer.Options[*corev1.Node]{
 		Name: "virtual nodes",
@@ -75,6 +77,7 @@ func (c *Collector) Run(ctx context.Context) error {
 			func(o *metav1.ListOptions) { o.LabelSelector = c.cfg.Nodes }),
 		Changed: func(oldObj, newObj *corev1.Node) { c.nodeChanged(readCtx, oldObj, newObj) },
 	})
+
 	c.running.Go(func() { nodes.Run(readCtx) })
 	(&sender{chunks: c.chunks, store: c.cfg.Store, checkpoints: c.checkpoints, log: c.cfg.Log}).run(ctx)
 	c.running.Wait()
@@ -112,6 +115,7 @@ func (c *Collector) watchPods(ctx context.Context, name string) *watchedNode {
 			func(o *metav1.ListOptions) { o.FieldSelector = selector }),
 		Trim: informer.WithDedup(trimPod), Changed: func(oldObj, newObj *corev1.Pod) { c.podChanged(ctx, n, oldObj, newObj) },
 	})
+
 	c.running.Go(func() { pods.Run(watchCtx) })
 	return n
 }
@@ -128,6 +132,7 @@ func (c *Collector) stopIfUnusedLocked(n *watchedNode) {
 func (c *Collector) podChanged(ctx context.Context, n *watchedNode, oldObj, newObj *corev1.Pod) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.nodes[n.name] != n {
 		return // a late event of a stopped watch
 	}
@@ -137,6 +142,7 @@ func (c *Collector) podChanged(ctx context.Context, n *watchedNode, oldObj, newO
 	if newObj != nil {
 		n.pods.Insert(newObj.UID)
 	}
+
 	c.syncReadersLocked(ctx, n, oldObj, newObj)
 	c.stopIfUnusedLocked(n)
 }
@@ -149,6 +155,7 @@ func trimPod(pod *corev1.Pod) {
 	} else {
 		pod.Annotations = nil
 	}
+
 	pod.Spec = corev1.PodSpec{NodeName: pod.Spec.NodeName}
 	pod.Status = corev1.PodStatus{
 		InitContainerStatuses: pod.Status.InitContainerStatuses, ContainerStatuses: pod.Status.ContainerStatuses,
@@ -164,14 +171,17 @@ func (c *Collector) syncReadersLocked(ctx context.Context, n *watchedNode, oldOb
 		}
 		delete(c.readers, string(oldObj.UID))
 	}
+
 	if newObj == nil || reflector.Idle(newObj) {
 		return
 	}
+
 	readers := c.readers[string(newObj.UID)]
 	if readers == nil {
 		readers = map[string]*containerReader{}
 		c.readers[string(newObj.UID)] = readers
 	}
+
 	for s := range allContainerStatuses(newObj) {
 		if r := readers[s.Name]; r != nil {
 			r.update(newObj)
@@ -180,6 +190,7 @@ func (c *Collector) syncReadersLocked(ctx context.Context, n *watchedNode, oldOb
 		if _, ok := nextRequest(s, completedLogs{}); !ok {
 			continue // the container has not started
 		}
+
 		r := &containerReader{collector: c, container: s.Name, pod: newObj, openSlots: n.openSlots, changed: make(chan struct{}, 1)}
 		r.checkpoint = c.checkpoints.claim(string(newObj.UID) + "/" + s.Name)
 		readers[s.Name] = r

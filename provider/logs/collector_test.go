@@ -39,10 +39,12 @@ func runRandomScenario(t *testing.T, r *rand.Rand) {
 			}
 		}
 	}
+
 	f.startContainer("web/main")
 	f.startContainer("web/side")
 	write(r.IntN(10))
 	f.publishPod("web", "main", "side")
+
 	stop := f.startCollector()
 	for range 12 {
 		write(r.IntN(20))
@@ -69,14 +71,17 @@ func runRandomScenario(t *testing.T, r *rand.Rand) {
 			write(r.IntN(3))
 			f.publishPod("web", "main", "side")
 		}
+
 		write(r.IntN(5))
 		advance(randomDuration(r, 2*time.Minute) + 45*time.Second) // kubelets keep the log of only one previous instance
 	}
+
 	f.stopContainer("web/main")
 	f.stopContainer("web/side")
 	f.publishPod("web", "main", "side")
 	advance(time.Minute)
 	stop()
+
 	got := f.storedLines()
 	slices.Sort(got)
 	slices.Sort(want)
@@ -99,6 +104,7 @@ func TestCollector_DeletedPod(t *testing.T) {
 		if err := f.home.CoreV1().Pods("shop").Delete(t.Context(), "job", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		f.stopContainer("job/main")
 		advance(time.Minute)
 		f.setStoreStatus(0)
@@ -107,6 +113,7 @@ func TestCollector_DeletedPod(t *testing.T) {
 		if diff := cmp.Diff([]string{"job/main first", "job/main last"}, f.storedLines()); diff != "" {
 			t.Errorf("-want +got:\n%s", diff)
 		}
+
 		config, err := f.home.CoreV1().ConfigMaps("spillway-system").Get(t.Context(), checkpointConfigMap, metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -124,6 +131,7 @@ func TestCollector_Refused(t *testing.T) {
 		f.startContainer("web/main")
 		f.publishPod("web", "main")
 		defer f.startCollector()()
+
 		advance(time.Second)
 		f.setStoreStatus(http.StatusBadRequest)
 		f.writeLine("web/main", "bad")
@@ -146,12 +154,14 @@ func TestCollector_FairShare(t *testing.T) {
 		for i := range 50_000 {
 			f.writeLine("noisy/main", fmt.Sprintf("%0100d", i))
 		}
+
 		f.writeLine("quiet/main", "hello")
 		f.publishPod("noisy", "main")
 		f.publishPod("quiet", "main")
 		stop := f.startCollector()
 		advance(time.Minute)
 		stop()
+
 		got := f.storedLines()
 		if len(got) != 50_001 {
 			t.Fatalf("%d lines, want 50001", len(got))

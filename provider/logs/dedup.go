@@ -51,6 +51,7 @@ func (d *deduplicator) isNew(timestamp int64) bool {
 			d.remaining[i] = 0
 		}
 	}
+
 	return true
 }
 

@@ -35,6 +35,7 @@ func TestDeduplicator(t *testing.T) {
 					s.record(timestamp)
 				}
 			}
+
 			if diff := cmp.Diff(row.newLines, newLines); diff != "" {
 				t.Errorf("new lines: -want +got:\n%s", diff)
 			}

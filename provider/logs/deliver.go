@@ -27,6 +27,7 @@ func (s *sender) deliver(ctx context.Context, batch []*chunk) {
 	sendCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(shutdownTimeout, cancel) })()
+
 	pending := [][]*chunk{batch}
 	backoff := newBackoff()
 	acceptedProbes := 0
@@ -41,6 +42,7 @@ func (s *sender) deliver(ctx context.Context, batch []*chunk) {
 			acceptedProbes = 0
 			s.reportOutcome(Failed, err)
 		}
+
 		if acceptedProbes > rejectionsBeforeDrop {
 			s.reportOutcome(Refused, err)
 			s.recordLines(slices.Concat(pending...), Refused)
@@ -65,12 +67,14 @@ func (s *sender) sendParts(ctx context.Context, parts [][]*chunk, isolate bool) 
 		if outcome == Failed && (!isolate || !errors.Is(err, errMaybePermanent)) {
 			return append(retry, parts...), err
 		}
+
 		if outcome == Failed || outcome == TooLarge {
 			if first, second := splitBatch(part); second != nil {
 				parts = slices.Replace(parts, 0, 1, first, second)
 				continue
 			}
 		}
+
 		parts = parts[1:]
 		switch outcome {
 		case Failed:
@@ -80,12 +84,14 @@ func (s *sender) sendParts(ctx context.Context, parts [][]*chunk, isolate bool) 
 		case TooLarge:
 			outcome = Refused
 		}
+
 		s.reportOutcome(outcome, err)
 		s.recordLines(part, outcome)
 		if len(retry) == 0 { // the checkpoint must not pass a line that is still pending
 			s.checkpoints.markSent(part)
 		}
 	}
+
 	return retry, lastErr
 }
 

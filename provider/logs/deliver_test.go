@@ -30,20 +30,24 @@ func (s *scriptedStore) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	body, err := io.ReadAll(zip)
 	if err != nil {
 		return nil, err
 	}
+
 	var request collector.ExportLogsServiceRequest
 	if err := proto.Unmarshal(body, &request); err != nil {
 		return nil, err
 	}
+
 	var texts []string
 	for _, resource := range request.ResourceLogs {
 		for _, record := range resource.ScopeLogs[0].LogRecords {
 			texts = append(texts, record.Body.GetStringValue())
 		}
 	}
+
 	code := s.status(len(s.bodies), texts)
 	s.bodies = append(s.bodies, body)
 	if code == http.StatusOK && slices.Contains(texts, probeText) {
@@ -62,14 +66,17 @@ func (s *scriptedStore) deliver(t *testing.T, texts ...string) (checkpointed boo
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		store.client.Transport = s
 		out := &sender{store: store, checkpoints: newCheckpointStore(Config{}), log: zap.NewNop()}
 		c := &chunk{source: &source{}, checkpoint: out.checkpoints.claim("web"), spans: []span{{1, 9, 1}}}
 		for i, text := range texts {
 			c.lines = append(c.lines, line{timestamp: int64(i + 1), text: text})
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
 		defer cancel()
+
 		out.deliver(ctx, []*chunk{c})
 		checkpointed = c.checkpoint.sent != nil
 	})

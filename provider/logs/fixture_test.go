@@ -64,10 +64,12 @@ func newFixture(t *testing.T) *fixture {
 		Labels: map[string]string{"virtual": ""}}})
 	f.Interface = f.home
 	f.logs = kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://home", Transport: fakeKubelet{f}, QPS: -1})
+
 	store, err := NewStore(StoreConfig{URL: "http://store", Format: OTLP})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	store.client.Transport = fakeStore{f}
 	f.store = store
 	return f
@@ -141,6 +143,7 @@ func (f *fixture) startContainer(name string) {
 	advance(time.Millisecond) // instances never share a timestamp
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	c := f.containers[name]
 	if c == nil {
 		c = &fakeContainer{}
@@ -149,6 +152,7 @@ func (f *fixture) startContainer(name string) {
 	if n := len(c.instances); n > 0 {
 		c.instances[n-1].terminated = true
 	}
+
 	c.instances = append(c.instances, &containerInstance{id: fmt.Sprintf("containerd://%s-%d", name, len(c.instances)),
 		startedAt: time.Now(), restarts: int32(len(c.instances))})
 	f.wakeStreamsLocked()
@@ -218,6 +222,7 @@ func (f *fixture) publishPodOn(node, pod string, containers ...string) {
 		p.Status.ContainerStatuses = append(p.Status.ContainerStatuses, s)
 	}
 	f.mu.Unlock()
+
 	ctx := f.t.Context()
 	if _, err := f.home.CoreV1().Pods("shop").Update(ctx, p, metav1.UpdateOptions{}); err != nil {
 		if _, err := f.home.CoreV1().Pods("shop").Create(ctx, p, metav1.CreateOptions{}); err != nil {
@@ -237,12 +242,15 @@ func (k fakeKubelet) RoundTrip(r *http.Request) (*http.Response, error) {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
 	}
+
 	k.f.mu.Lock()
 	defer k.f.mu.Unlock()
+
 	parts := strings.Split(r.URL.Path, "/")
 	q := r.URL.Query()
 	response := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Request: r}
 	c := k.f.containers[parts[6]+"/"+q.Get("container")]
+
 	i := len(c.instances) - 1
 	if q.Get("previous") == "true" {
 		i--
@@ -252,6 +260,7 @@ func (k fakeKubelet) RoundTrip(r *http.Request) (*http.Response, error) {
 		response.Body = io.NopCloser(strings.NewReader("previous terminated container not found"))
 		return response, nil
 	}
+
 	since, _ := time.Parse(time.RFC3339, q.Get("sinceTime")) // zero if absent
 	out := &logStream{f: k.f, instance: c.instances[i], follow: q.Get("follow") == "true", since: since,
 		wake: make(chan struct{}, 1), ctx: r.Context()}
@@ -283,8 +292,10 @@ func (b *logStream) Read(p []byte) (int, error) {
 			}
 			b.next++
 		}
+
 		eof := b.broken || (b.instance.terminated && b.next == len(b.instance.lines)) || !b.follow
 		b.f.mu.Unlock()
+
 		if b.rest != "" {
 			n := copy(p, b.rest)
 			b.rest = b.rest[n:]
@@ -293,6 +304,7 @@ func (b *logStream) Read(p []byte) (int, error) {
 		if eof {
 			return 0, io.EOF
 		}
+
 		select {
 		case <-b.wake:
 		case <-b.ctx.Done():
@@ -316,21 +328,26 @@ func (s fakeStore) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := io.ReadAll(zip)
 	if err != nil {
 		return nil, err
 	}
+
 	var request collector.ExportLogsServiceRequest
 	if err := proto.Unmarshal(text, &request); err != nil {
 		return nil, err
 	}
+
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
+
 	response := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody, Request: r}
 	if s.f.storeStatus != 0 {
 		response.StatusCode = s.f.storeStatus
 		return response, nil
 	}
+
 	n := 0
 	for _, resource := range request.ResourceLogs {
 		attrs := map[string]string{}
@@ -342,6 +359,7 @@ func (s fakeStore) RoundTrip(r *http.Request) (*http.Response, error) {
 			s.f.stored = append(s.f.stored, attrs["k8s.pod.name"]+"/"+attrs["k8s.container.name"]+" "+l.Body.GetStringValue())
 		}
 	}
+
 	s.f.sizes = append(s.f.sizes, n)
 	return response, nil
 }

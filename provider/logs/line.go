@@ -89,6 +89,7 @@ func (l *lineScanner) fill() error {
 	if cap(l.buf) > 4*readBufferSize {
 		l.buf = nil // long lines are rare; release the memory
 	}
+
 	for len(l.buf) < maxLineSize {
 		part, err := l.in.ReadSlice('\n')
 		l.buf = append(l.buf, part...)
@@ -96,6 +97,7 @@ func (l *lineScanner) fill() error {
 			return err
 		}
 	}
+
 	for !endsAtRuneBoundary(l.buf) {
 		b, err := l.in.ReadByte()
 		if err != nil {

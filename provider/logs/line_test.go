@@ -42,6 +42,7 @@ func TestLineScanner(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("a long line", func(t *testing.T) {
 		got, _ := readAll(newLineScanner(strings.NewReader(stamp + long + "\n" + stamp + "short\n")))
 		var whole strings.Builder
@@ -51,6 +52,7 @@ func TestLineScanner(t *testing.T) {
 			}
 			whole.WriteString(l.text)
 		}
+
 		if whole.String() != long || got[len(got)-1].text != "short" {
 			t.Errorf("the fragments total %d bytes, want %d", whole.Len(), len(long))
 		}
@@ -75,6 +77,7 @@ func BenchmarkLineScanner(b *testing.B) {
 	for i := range 10_000 {
 		fmt.Fprintf(&text, "%s%d %s\n", stamp, i, strings.Repeat("x", 100))
 	}
+
 	b.SetBytes(int64(text.Len()))
 	b.ReportAllocs()
 	for b.Loop() {

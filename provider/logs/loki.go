@@ -27,6 +27,7 @@ func encodeLoki(batch []*chunk) ([]byte, error) {
 			s.Values = append(s.Values, [2]string{strconv.FormatInt(l.timestamp, 10), l.text})
 		}
 	}
+
 	return json.Marshal(map[string]any{"streams": streams})
 }
 

@@ -22,6 +22,7 @@ func TestCollector_SlowPeer(t *testing.T) {
 			f.publishPodOn("spillway-edge", pod, "main")
 		}
 		defer f.startCollector()()
+
 		advance(time.Second)
 		f.startContainer("web/main")
 		f.writeLine("web/main", "hello")
@@ -40,14 +41,17 @@ func TestCollector_DeletedNode(t *testing.T) {
 		f.startContainer("job/main")
 		f.publishPod("job", "main")
 		defer f.startCollector()()
+
 		f.expectWatches("at the start", 1)
 		if err := f.home.CoreV1().Nodes().Delete(t.Context(), "spillway-cloud", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		f.expectWatches("while a pod outlasts the Node", 1)
 		if err := f.home.CoreV1().Pods("shop").Delete(t.Context(), "job", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		f.expectWatches("without Node and pods", 0)
 		f.writeLine("job/main", "last")
 		f.stopContainer("job/main")
@@ -76,12 +80,14 @@ func (f *fixture) expectWatches(when string, want int) {
 	advance(5 * time.Second)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	open := 0
 	for _, ctx := range f.watches {
 		if ctx.Err() == nil {
 			open++
 		}
 	}
+
 	if open != want {
 		f.t.Errorf("%s: %d pod watches, want %d", when, open, want)
 	}

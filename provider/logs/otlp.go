@@ -27,12 +27,14 @@ func encodeOTLP(batch []*chunk) ([]byte, error) {
 				Resource: &resource.Resource{Attributes: resourceAttributes(c.source)}, ScopeLogs: []*otlp.ScopeLogs{scope},
 			})
 		}
+
 		for _, l := range c.lines {
 			scope.LogRecords = append(scope.LogRecords, &otlp.LogRecord{
 				TimeUnixNano: uint64(l.timestamp), ObservedTimeUnixNano: uint64(l.timestamp), Body: stringValue(l.text),
 			})
 		}
 	}
+
 	return proto.Marshal(request)
 }
 
@@ -46,9 +48,11 @@ func resourceAttributes(s *source) []*common.KeyValue {
 		{Key: "k8s.container.restart_count", Value: &common.AnyValue{Value: &common.AnyValue_IntValue{IntValue: int64(s.restarts)}}},
 		{Key: "k8s.node.name", Value: stringValue(s.node)},
 	}
+
 	if s.kind != "" {
 		list = append(list, &common.KeyValue{Key: "k8s." + s.kind + ".name", Value: stringValue(s.owner)})
 	}
+
 	for _, name := range appLabels() {
 		if value := s.labels[name]; value != "" {
 			list = append(list, &common.KeyValue{Key: "k8s.pod.label." + name, Value: stringValue(value)})

@@ -161,6 +161,7 @@ func (r *containerReader) wait(ctx context.Context, timer <-chan time.Time) {
 func (r *containerReader) read(ctx context.Context, pod *corev1.Pod, request logRequest) (n int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	known := r.checkpoint.read
 	options := &corev1.PodLogOptions{Container: r.container, Previous: request.previous, Follow: request.follow, Timestamps: true}
 	before := maxTime
@@ -170,17 +171,21 @@ func (r *containerReader) read(ctx context.Context, pod *corev1.Pod, request log
 	if since := lastEndBefore(known, before); since > 0 {
 		options.SinceTime = &metav1.Time{Time: time.Unix(0, since)} // sinceTime is truncated to seconds
 	}
+
 	in, err := r.open(ctx, pod, options)
 	if err != nil {
 		return 0, err
 	}
 	defer in.Close()
+
 	if request.follow {
 		r.setStream(followedStream{request.containerID, cancel})
 	}
+
 	streams := streamsOpen.WithLabelValues(pod.Spec.NodeName)
 	streams.Inc()
 	defer streams.Dec()
+
 	forwarder := streamForwarder{reader: r, dedup: newDeduplicator(known), source: newSource(pod, r.container, request.restarts)}
 	return forwarder.forward(ctx, newLineScanner(in), !request.follow)
 }
@@ -193,6 +198,7 @@ func (r *containerReader) open(ctx context.Context, pod *corev1.Pod, options *co
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+
 	in, err := r.collector.cfg.Client.CoreV1().Pods(pod.Namespace).GetLogs(pod.Name, options).Stream(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read log of container %s of %s/%s: %w", r.container, pod.Namespace, pod.Name, err)
@@ -294,6 +300,7 @@ func (f *streamForwarder) flush(ctx context.Context) error {
 	if f.chunk == nil {
 		return nil
 	}
+
 	f.chunk.spans = f.dedup.latestSpans()
 	select {
 	case f.reader.collector.chunks <- f.chunk:

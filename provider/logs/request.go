@@ -42,6 +42,7 @@ func nextRequest(s *corev1.ContainerStatus, done completedLogs) (logRequest, boo
 		r.previous = true
 		return r, true
 	}
+
 	if last != nil && last.ContainerID != "" && last.ContainerID != done.previous {
 		r.containerID = last.ContainerID
 		r.previous = true

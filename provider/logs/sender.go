@@ -50,6 +50,7 @@ func (s *sender) nextBatch(ctx context.Context) (batch []*chunk) {
 			records = records + len(c.lines)
 		}
 	}
+
 	return batch
 }
 
@@ -79,6 +80,7 @@ func (s *sender) reportOutcome(outcome Outcome, err error) {
 	case err != nil:
 		s.log.Debug("the log store returned an error", zap.Error(err))
 	}
+
 	s.failing = !up
 	storeUp.WithLabelValues().Set(map[bool]float64{true: 1}[up])
 }
@@ -100,11 +102,13 @@ func splitBatch(batch []*chunk) (left, right []*chunk) {
 	if half := len(batch) / 2; half > 0 {
 		return batch[:half], batch[half:]
 	}
+
 	c := batch[0]
 	half := len(c.lines) / 2
 	if half == 0 {
 		return batch, nil
 	}
+
 	first := *c
 	second := *c
 	first.lines = c.lines[:half]

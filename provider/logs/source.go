@@ -46,6 +46,7 @@ func newSource(pod *corev1.Pod, container string, restarts int32) *source {
 			s.labels[name] = value
 		}
 	}
+
 	s.kind, s.owner = workloadOf(pod)
 	s.service = cmp.Or(pod.Annotations[annotationService], pod.Labels[labelName], pod.Labels[labelApp], s.owner, s.pod)
 	return s
@@ -63,6 +64,7 @@ func workloadOf(pod *corev1.Pod) (kind, name string) {
 			return "deployment", deployment
 		}
 	}
+
 	switch owner.Kind {
 	case "ReplicaSet", "StatefulSet", "Job":
 		return strings.ToLower(owner.Kind), owner.Name

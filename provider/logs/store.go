@@ -93,10 +93,12 @@ func NewStore(cfg StoreConfig) (*Store, error) {
 		OTLP: {"/v1/logs", "application/x-protobuf", encodeOTLP, otlpPartialSuccess},
 		Loki: {"/loki/api/v1/push", "application/json", encodeLoki, func([]byte) error { return nil }},
 	}
+
 	f, ok := formats[cfg.Format]
 	if !ok {
 		return nil, fmt.Errorf("invalid format %q: must be %s or %s", cfg.Format, OTLP, Loki)
 	}
+
 	u, err := url.Parse(cfg.URL)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		return nil, fmt.Errorf("invalid address %q: must be a URL such as http://loki.monitoring:3100/otlp/v1/logs", cfg.URL)
@@ -104,10 +106,12 @@ func NewStore(cfg StoreConfig) (*Store, error) {
 	if strings.Trim(u.Path, "/") == "" {
 		u.Path = f.path
 	}
+
 	roots, err := loadRootCAs(cfg.CAFile)
 	if err != nil {
 		return nil, err
 	}
+
 	return &Store{cfg: cfg, url: u.String(), format: f, client: &http.Client{
 		Timeout: requestTimeout,
 		Transport: &http.Transport{
@@ -124,10 +128,12 @@ func loadRootCAs(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
+
 	pem, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA file of the log store: %w", err)
 	}
+
 	roots, err := x509.SystemCertPool()
 	if err != nil {
 		roots = x509.NewCertPool()
@@ -144,6 +150,7 @@ func (s *Store) Send(ctx context.Context, batch []*chunk) (Outcome, error) {
 	if err != nil {
 		return Refused, fmt.Errorf("encode %d chunks: %w", len(batch), err)
 	}
+
 	var body bytes.Buffer
 	zip, err := gzip.NewWriterLevel(&body, gzip.BestSpeed)
 	if err != nil {
@@ -155,6 +162,7 @@ func (s *Store) Send(ctx context.Context, batch []*chunk) (Outcome, error) {
 	if err := zip.Close(); err != nil {
 		return Refused, err
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, s.url, &body)
 	if err != nil {
 		return Failed, err
@@ -162,11 +170,13 @@ func (s *Store) Send(ctx context.Context, batch []*chunk) (Outcome, error) {
 	if err := s.setHeaders(request.Header); err != nil {
 		return Failed, err
 	}
+
 	response, err := s.client.Do(request)
 	if err != nil {
 		return Failed, err
 	}
 	defer response.Body.Close()
+
 	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
 	if err != nil {
 		return Failed, fmt.Errorf("read response from %s: %w", s.url, err)
@@ -189,6 +199,7 @@ func (s *Store) classify(code int, body []byte) (Outcome, error) {
 	case code == http.StatusInternalServerError && s.cfg.Format == OTLP:
 		return Failed, fmt.Errorf("%w (%w)", statusErr, errMaybePermanent)
 	}
+
 	return Failed, statusErr
 }
 
@@ -199,14 +210,17 @@ func (s *Store) setHeaders(h http.Header) error {
 		if err != nil {
 			return fmt.Errorf("read the headers for the log store: %w", err)
 		}
+
 		for _, f := range files {
 			if strings.HasPrefix(f.Name(), ".") {
 				continue // the kubelet's bookkeeping in a mounted Secret
 			}
+
 			value, err := os.ReadFile(filepath.Join(s.cfg.HeadersDir, f.Name()))
 			if err != nil {
 				return fmt.Errorf("read the headers for the log store: %w", err)
 			}
+
 			text := strings.TrimSpace(string(value))
 			if strings.ContainsAny(text, "\r\n") {
 				return errors.New("header " + f.Name() + " for the log store has more than one line")
@@ -214,6 +228,7 @@ func (s *Store) setHeaders(h http.Header) error {
 			h.Set(f.Name(), text)
 		}
 	}
+
 	h.Set("Content-Type", s.format.contentType)
 	h.Set("Content-Encoding", "gzip")
 	h.Set("User-Agent", "spillwayd")

@@ -36,6 +36,7 @@ func TestStore_Request(t *testing.T) {
 		got = r
 	}))
 	defer server.Close()
+
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -44,6 +45,7 @@ func TestStore_Request(t *testing.T) {
 		}
 		return path
 	}
+
 	ca := write("..ca.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	write("Authorization", "Bearer one\n")
 	write("X-Scope-OrgID", "shop")
@@ -51,6 +53,7 @@ func TestStore_Request(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", Name: "web-5d4f-x", UID: "u", Labels: map[string]string{"app": "web", "pod-template-hash": "5d4f"},
@@ -58,6 +61,7 @@ func TestStore_Request(t *testing.T) {
 		},
 		Spec: corev1.PodSpec{NodeName: "spillway-cloud"},
 	}
+
 	src := newSource(pod, "main", 1)
 	for _, token := range []string{"Bearer one", "Bearer two"} {
 		write("Authorization", token)
@@ -70,6 +74,7 @@ func TestStore_Request(t *testing.T) {
 			t.Errorf("%s %v", got.URL, got.Header)
 		}
 	}
+
 	var sent, want any
 	const text = `{"streams": [{
 		"stream": {"namespace": "shop", "pod": "web-5d4f-x", "container": "main", "node_name": "spillway-cloud", "app": "web", "job": "shop/web"},
@@ -83,10 +88,12 @@ func TestStore_Request(t *testing.T) {
 	if diff := cmp.Diff(want, sent); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
+
 	var names []string
 	for _, a := range resourceAttributes(src) {
 		names = append(names, a.Key+"="+a.Value.GetStringValue())
 	}
+
 	if diff := cmp.Diff([]string{
 		"service.name=web", "k8s.namespace.name=shop", "k8s.pod.name=web-5d4f-x", "k8s.pod.uid=u", "k8s.container.name=main",
 		"k8s.container.restart_count=", "k8s.node.name=spillway-cloud", "k8s.deployment.name=web", "k8s.pod.label.app=web",
@@ -120,6 +127,7 @@ func TestStore_Classify(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for code, want := range map[int]Outcome{
 		200: Taken, 204: Taken, 301: Failed, 400: Refused, 401: Failed, 403: Failed, 404: Failed, 408: Failed,
 		413: TooLarge, 422: Refused, 429: Failed, 500: Failed, 503: Failed,
@@ -144,16 +152,19 @@ func TestSender_TooLarge(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
+
 		size := 0
 		for _, s := range request.Streams {
 			for _, v := range s.Values {
 				size += len(v[1])
 			}
 		}
+
 		if size > 10 {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
 		}
+
 		for _, s := range request.Streams {
 			for _, v := range s.Values {
 				got = append(got, v[1])
@@ -161,10 +172,12 @@ func TestSender_TooLarge(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	store, err := NewStore(StoreConfig{URL: server.URL, Format: Loki})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &sender{store: store, checkpoints: newCheckpointStore(Config{}), log: zap.NewNop()}
 	cp := s.checkpoints.claim("web")
 	src := &source{}
@@ -174,6 +187,7 @@ func TestSender_TooLarge(t *testing.T) {
 			checkpoint: cp, spans: spans},
 		{source: src, lines: []line{{text: "dddd"}}, checkpoint: s.checkpoints.claim("other"), spans: spans},
 	})
+
 	if want := []string{"aaaa", "bbbb", "cccc", "dddd"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -192,14 +206,17 @@ func TestCheckpoints_SizeLimit(t *testing.T) {
 			int64(i)*11400714819323&0xffffffffffff)] = []span{
 			{at, at + 777_777_777, 1}, {at + 888_888_888, at + 999_999_999, 2}}
 	}
+
 	text, dropped, err := encodeCheckpoints(all, maxCheckpointSize)
 	if err != nil || dropped > 0 || len(text) > maxCheckpointSize/3 {
 		t.Errorf("%d bytes, %d dropped, %v", len(text), dropped, err)
 	}
+
 	decoded, err := decodeCheckpoints(text)
 	if diff := cmp.Diff(all, decoded); err != nil || diff != "" {
 		t.Errorf("%v, -want +got:\n%s", err, diff)
 	}
+
 	text, dropped, err = encodeCheckpoints(all, 50_000)
 	if err != nil || len(text) > 50_000 || len(text) < 35_000 {
 		t.Errorf("%d bytes of 50000, %v", len(text), err)
@@ -207,11 +224,13 @@ func TestCheckpoints_SizeLimit(t *testing.T) {
 	if decoded, err = decodeCheckpoints(text); err != nil || len(decoded) != 3000-dropped {
 		t.Errorf("%d checkpoints, %d dropped, %v", len(decoded), dropped, err)
 	}
+
 	for _, spans := range decoded {
 		if spans[0].From < now+int64(dropped)*1_234_567_891 {
 			t.Fatal("a less recently active checkpoint was kept")
 		}
 	}
+
 	if _, err := decodeCheckpoints(bytes.Repeat([]byte("x"), 10)); err == nil {
 		t.Error("invalid data was decoded")
 	}
@@ -223,6 +242,7 @@ func BenchmarkEncodeOTLP(b *testing.B) {
 	for i := range 10_000 {
 		c.lines = append(c.lines, line{timestamp: int64(i), text: strings.Repeat("x", 100)})
 	}
+
 	b.SetBytes(10_000 * 100)
 	b.ReportAllocs()
 	for b.Loop() {

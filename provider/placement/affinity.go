@@ -39,6 +39,7 @@ func (p *pass) partners(c *candidatePod) partners {
 			out.pending[o.peer]++
 		}
 	}
+
 	if c.Migrating && out.self {
 		delete(out.bound, Home) // the group is moving
 	}
@@ -76,6 +77,7 @@ func (p *pass) affinityMatches(c *candidatePod) []*candidatePod {
 		}
 		p.matches[key] = found
 	}
+
 	return found
 }
 
@@ -108,6 +110,7 @@ func (p *pass) affinityConflict(c *candidatePod, n *node) string {
 		}
 		return ""
 	}
+
 	for _, t := range podaffinity.Required(c.Pod.Pod) {
 		if !t.ByLocation() && !hasLabel(n, t.TopologyKey) {
 			return fmt.Sprintf("lacks the label %s of the pod's required affinity", t.TopologyKey)
@@ -117,6 +120,7 @@ func (p *pass) affinityConflict(c *candidatePod, n *node) string {
 			return "cannot enforce the pod's required affinity to a host across namespaces"
 		}
 	}
+
 	g := p.partners(c)
 	switch {
 	case g.canStartGroup():
@@ -129,6 +133,7 @@ func (p *pass) affinityConflict(c *candidatePod, n *node) string {
 	case p.excludedHosts(c, n.peer) >= g.bound[n.peer]:
 		return "has no host left that satisfies both the pod's affinity and its anti-affinity"
 	}
+
 	return ""
 }
 
@@ -139,6 +144,7 @@ func (p *pass) partnersInOtherDomain(c *candidatePod, n *node) (found bool) {
 	if len(terms) == 0 {
 		return false
 	}
+
 	for _, o := range p.affinityMatches(c) {
 		if o == c || o.node == nil || o.isTerminating() || !hasAffinityLabels(c.Pod.Pod, o.node) {
 			continue
@@ -149,6 +155,7 @@ func (p *pass) partnersInOtherDomain(c *candidatePod, n *node) (found bool) {
 		}
 		found = found || o.node.peer != Home
 	}
+
 	return found
 }
 
@@ -160,6 +167,7 @@ func (p *pass) excludedHosts(c *candidatePod, peer string) (taken int) {
 	if len(anti) == 0 || !slices.ContainsFunc(podaffinity.Required(c.Pod.Pod), byHost) {
 		return 0
 	}
+
 	for _, o := range p.pods {
 		if o == c || o.Namespace != c.Namespace || o.Spec.Affinity == nil || o.node == nil || o.node.peer != peer {
 			continue
@@ -169,6 +177,7 @@ func (p *pass) excludedHosts(c *candidatePod, peer string) (taken int) {
 			taken++
 		}
 	}
+
 	return taken
 }
 
@@ -184,6 +193,7 @@ func (p *pass) violatesAntiAffinity(c *candidatePod, n *node) bool {
 				t.Matches(to.Pod.Pod, p.namespaceLabels(to.Namespace))
 		})
 	}
+
 	return slices.ContainsFunc(p.pods, func(o *candidatePod) bool {
 		return o != c && o.node != nil && (repels(o, c, o.node) || repels(c, o, o.node))
 	})

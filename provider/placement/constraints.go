@@ -61,6 +61,7 @@ func spreadAdvice(c *candidatePod) string {
 			return ". To let new pods overflow, set whenUnsatisfiable: ScheduleAnyway in the constraint on " + key
 		}
 	}
+
 	return ""
 }
 
@@ -70,10 +71,12 @@ func (p *pass) conflictsEverywhere(b *batch) string {
 	if slices.ContainsFunc(b.pods, (*candidatePod).hasClaims) {
 		return claimsRefusal
 	}
+
 	r := b.pods[0].policy
 	if len(r.missing) > 0 {
 		return ""
 	}
+
 	var conflicts []string
 	var advice string
 	for _, o := range r.places {
@@ -84,6 +87,7 @@ func (p *pass) conflictsEverywhere(b *batch) string {
 		conflicts = append(conflicts, o.node.place+" "+p.conflict(b.pods[i], o.node))
 		advice = spreadAdvice(b.pods[i])
 	}
+
 	return joinRefusals(conflicts, len(conflicts)) + advice
 }
 
@@ -103,6 +107,7 @@ func (p *pass) decideConstrained(c *candidatePod) bool {
 	default:
 		return false
 	}
+
 	return true
 }
 
@@ -116,11 +121,13 @@ func (p *pass) pinToPeer(c *candidatePod, why string) {
 		p.send(newBatch(c), ReasonRequiresPeer, why)
 		return
 	}
+
 	n := p.virtualNodeFor(c, func(*node) bool { return true })
 	if n == nil {
 		p.decide(c, Wait, nil, ReasonNoPeerHasRoom, why+". That peer has no capacity, is not Ready, or is not allowed for this pod")
 		return
 	}
+
 	c.location = sentToPeer
 	c.peer = n.peer
 	p.decide(c, Admit, n, ReasonRequiresPeer, why+". Sent to "+n.peer).Pool = "" // the scheduler chooses the pool
@@ -137,6 +144,7 @@ func (p *pass) reportVolumes(c *candidatePod) bool {
 	if !v.HomeOnly() && ineligible == "" {
 		return false
 	}
+
 	switch due := c.CreationTimestamp.Add(unscheduledGrace); {
 	case p.in.Now.Before(due):
 		p.requeueAt(due)
@@ -145,6 +153,7 @@ func (p *pass) reportVolumes(c *candidatePod) bool {
 	default:
 		p.waitForVolume(c)
 	}
+
 	return true
 }
 
@@ -154,6 +163,7 @@ func (p *pass) reportMisfit(c *candidatePod) {
 	if c.unschedulableCondition() == nil || c.KeptAtHome != "" {
 		return
 	}
+
 	var gaps []string
 	for _, n := range p.snapshot.virtual {
 		if o := fit.CheckRestrictions(c.Pod.Pod, fit.RestrictionsOf(n.Node)); o.Cause != fit.None && !c.PeersOnly {
@@ -163,6 +173,7 @@ func (p *pass) reportMisfit(c *candidatePod) {
 		if p.snapshot.ineligibleReason(c.shape.podClass, n) != "" {
 			continue
 		}
+
 		if c.hasClaims() {
 			gaps = []string{claimsRefusal}
 		} else if gap := p.snapshot.sizeGap(n, c.shape.requests); gap != "" {
@@ -171,6 +182,7 @@ func (p *pass) reportMisfit(c *candidatePod) {
 			return // the scheduler has not retried yet, or has another reason
 		}
 	}
+
 	if len(gaps) > 0 {
 		p.decide(c, Wait, nil, ReasonNoPeerHasRoom, "no peer accepts it: "+joinRefusals(gaps, len(gaps)))
 	}
@@ -184,6 +196,7 @@ func (p *pass) virtualNodeFor(c *candidatePod, accept func(*node) bool) *node {
 		if p.snapshot.ineligibleReason(c.shape.podClass, n) != "" || (c.reserved != n && !p.fits(n, c.shape)) {
 			continue
 		}
+
 		_, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, c.Spec.Tolerations, noSchedule, true)
 		if untolerated || p.conflict(c, n) != "" || !accept(n) {
 			continue
@@ -193,6 +206,7 @@ func (p *pass) virtualNodeFor(c *candidatePod, accept func(*node) bool) *node {
 		}
 		return n
 	}
+
 	return nil
 }
 
@@ -214,6 +228,7 @@ func (p *pass) bind(c *candidatePod) bool {
 	if !c.isBindable() {
 		return false
 	}
+
 	n := p.virtualNodeFor(c, func(n *node) bool {
 		provisionedElsewhere := func(pvc *corev1.PersistentVolumeClaim) bool {
 			return cmp.Or(pvc.Annotations[volumes.AnnotationSelectedNode], n.Name) != n.Name
@@ -224,6 +239,7 @@ func (p *pass) bind(c *candidatePod) bool {
 	if n == nil {
 		return false
 	}
+
 	c.node = n
 	d := p.decide(c, Bind, n, ReasonPodAffinity,
 		fmt.Sprintf("bound to %s: no node at home fits, and its required pod affinity can be satisfied in %s", n.Name, n.place))

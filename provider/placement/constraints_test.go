@@ -25,6 +25,7 @@ func summarize(burst v1alpha1.Burst, pods ...Pod) string {
 	delete(nodes[2].Labels, corev1.LabelHostname)
 	nodes[1].Labels[corev1.LabelTopologyRegion] = "east"
 	nodes[2].Labels[corev1.LabelTopologyRegion] = "west"
+
 	policy := newPolicy(burst, "east", "west")
 	policy.Repatriate = noon()
 	var out []string

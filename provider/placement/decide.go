@@ -28,15 +28,18 @@ func Decide(in Input) Outcome {
 	p.recordFailingPlaces()
 	p.loadTakeBacks()
 	p.loadPreemptions()
+
 	for _, c := range p.pods {
 		p.place(c)
 	}
+
 	p.takeBack(p.reserveForPending())
 	p.preempt()
 	p.comeHome()
 	p.out.History.Failing = p.failing
 	p.out.History.TakenBack = p.takeBackHistory()
 	p.out.History.Preempted = p.preempted
+
 	for _, r := range p.policies {
 		p.out.Policies = append(p.out.Policies, r.finalState())
 	}
@@ -102,6 +105,7 @@ func (p *pass) accountPods() {
 			p.pods = append(p.pods, p.newCandidate(*pod))
 		}
 	}
+
 	slices.SortFunc(p.pods, compareCandidates)
 	p.capacity = newFreeCapacity(p.snapshot)
 	for _, c := range p.pods {
@@ -113,6 +117,7 @@ func (p *pass) accountPods() {
 			c.node.scalingUp = c.node.scalingUp || c.scaleUp() == autoscaler.ScaleUpTriggered
 		}
 	}
+
 	p.reserveUnreported()
 	for _, c := range p.pods {
 		if c.location == sentToPeer {
@@ -151,15 +156,18 @@ func (p *pass) newCandidate(pod Pod) *candidatePod {
 	if pod.Policy >= 0 && pod.Policy < len(p.policies) {
 		c.policy = p.policies[pod.Policy]
 	}
+
 	c.shape = p.snapshot.shape(pod.Pod, p.snapshot.requests(pod), false)
 	c.constrained = c.hasConstraints() || p.isRefusedSomewhere(c)
 	if c.KeptAtHome == "" && !c.PeersOnly && c.Volumes.HomeOnly() {
 		c.KeptAtHome = c.Volumes.String()
 	}
+
 	i, known := p.snapshot.byName[pod.Spec.NodeName]
 	if known {
 		c.node = &p.snapshot.nodes[i]
 	}
+
 	switch {
 	case known && p.snapshot.nodes[i].peer != Home:
 		c.location = atPeer
@@ -182,6 +190,7 @@ func (p *pass) newCandidate(pod Pod) *candidatePod {
 			c.location = unscheduled
 		}
 	}
+
 	return c
 }
 

@@ -62,6 +62,7 @@ func newPolicyStates(p *pass) []*policyState {
 			homeUsage: p.snapshot.resources.toVector(nil), peerUsage: map[string]vector{},
 			byNode: map[*node]*place{}, refused: map[refusalKey]string{},
 		}
+
 		if b.ComeHome.MaxConcurrent != nil {
 			r.maxConcurrent = int(*b.ComeHome.MaxConcurrent)
 		}
@@ -71,10 +72,12 @@ func newPolicyStates(p *pass) []*policyState {
 		if b.Threshold != nil {
 			r.threshold = p.snapshot.resources.limits(b.Threshold.Pods, b.Threshold.Requests)
 		}
+
 		r.Burst.Choose = cmp.Or(b.Choose, v1alpha1.BurstInOrder)
 		r.addPlaces(p.snapshot)
 		out = append(out, r)
 	}
+
 	return out
 }
 
@@ -84,12 +87,14 @@ func (r *policyState) addPlaces(b *nodeSnapshot) {
 		usage := b.resources.toVector(nil)
 		before := len(r.places)
 		r.peerUsage[peer.Name] = usage
+
 		for _, n := range b.peers[peer.Name] {
 			if peer.Nodes == nil || slices.Contains(peer.Nodes, n.Name) {
 				r.byNode[n] = &place{node: n, peer: i, limits: limits, usage: usage}
 				r.places = append(r.places, r.byNode[n])
 			}
 		}
+
 		if len(r.places) == before {
 			r.missing = append(r.missing, peer.Name+" has no virtual node")
 		}
@@ -120,6 +125,7 @@ func (r *policyState) account(c *candidatePod) {
 	case unscheduled, gated:
 		r.state.Pending++
 	}
+
 	switch {
 	case c.location == atPeer:
 		r.chargePeer(c.peer, c.shape.requests, 1)

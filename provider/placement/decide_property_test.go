@@ -38,17 +38,21 @@ func randomInput(seed uint64) Input {
 		}
 		m.in.Nodes = append(m.in.Nodes, m.randomize(localNode(fmt.Sprintf("own-%d", i), fmt.Sprint(cpu))))
 	}
+
 	for i := range 1 + m.IntN(5) {
 		peer := fmt.Sprintf("peer-%d", i)
 		m.peers = append(m.peers, peer)
 		m.in.Nodes = append(m.in.Nodes, m.randomize(virtualNode(peer, fmt.Sprint(m.IntN(20)))))
 	}
+
 	for i := range 1 + m.IntN(3) {
 		m.in.Policies = append(m.in.Policies, m.policy(fmt.Sprintf("policy-%d", i)))
 	}
+
 	for i := range m.IntN(80) {
 		m.in.Pods = append(m.in.Pods, m.pod(fmt.Sprintf("web%d-%d", m.IntN(5), i)))
 	}
+
 	m.in.History = History{Room: map[string][]Sample{}}
 	for _, p := range m.in.Policies {
 		m.in.History.Room["shop/"+p.Name] = []Sample{{noon().Add(-time.Duration(m.IntN(10)) * time.Minute), m.IntN(40)}}
@@ -67,6 +71,7 @@ func randomInputWithPools(seed uint64) Input {
 		}
 		in.Nodes = append(in.Nodes, poolNode("peer-0", fmt.Sprintf("p%d", i), "20", i, capacity))
 	}
+
 	for i := range in.Pods {
 		p := &in.Pods[i]
 		if p.Spec.NodeName != "" && rng.IntN(2) == 0 {
@@ -76,6 +81,7 @@ func randomInputWithPools(seed uint64) Input {
 			inGroup(fmt.Sprint(rng.IntN(8)), rng.IntN(4)-1)(p)
 		}
 	}
+
 	return in
 }
 
@@ -90,6 +96,7 @@ func (m *inputGenerator) randomize(n *corev1.Node) *corev1.Node {
 	case 2:
 		n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: "team", Value: "a", Effect: corev1.TaintEffectNoSchedule})
 	}
+
 	return n
 }
 
@@ -106,6 +113,7 @@ func (m *inputGenerator) policy(name string) Policy {
 	if m.IntN(4) == 0 {
 		p.Repatriate = noon().Add(-time.Duration(m.IntN(3)) * time.Hour)
 	}
+
 	m.Shuffle(len(p.Peers), func(i, j int) { p.Peers[i], p.Peers[j] = p.Peers[j], p.Peers[i] })
 	for i := range p.Peers {
 		p.Peers[i].Weight = int32(1 + m.IntN(5))
@@ -116,6 +124,7 @@ func (m *inputGenerator) policy(name string) Policy {
 			p.Peers[i].MaxRequests = resourceList("cpu", fmt.Sprint(m.IntN(8)))
 		}
 	}
+
 	return p
 }
 
@@ -133,13 +142,16 @@ func (m *inputGenerator) pod(name string) Pod {
 	if m.IntN(4) == 0 {
 		selecting("disk", "ssd")(&p)
 	}
+
 	if m.IntN(4) == 0 {
 		p.Spec.Tolerations = []corev1.Toleration{{Key: "team", Operator: corev1.TolerationOpEqual, Value: "a"}}
 	}
+
 	scenario := m.IntN(6)
 	if m.idle {
 		scenario = 2 + m.IntN(10)
 	}
+
 	switch scenario {
 	case 0, 1:
 		unschedulableFor(time.Duration(m.IntN(40)) * time.Second)(&p)
@@ -154,6 +166,7 @@ func (m *inputGenerator) pod(name string) Pod {
 			releasedAgo(time.Second)(&p)
 		}
 	}
+
 	if m.IntN(12) == 0 {
 		terminating(&p)
 	}
@@ -167,6 +180,7 @@ func (l ledger) add(key string, p Pod) {
 	if l[key] == nil {
 		l[key] = corev1.ResourceList{}
 	}
+
 	one := resourceList("pods", "1")
 	for _, list := range []corev1.ResourceList{p.Requests, one} {
 		for name, q := range list {
@@ -202,6 +216,7 @@ func TestDecide_RespectsLimitsAndSelectors(t *testing.T) {
 			}
 			decided[d.Pod] = d
 		}
+
 		nodes := ledger{}
 		limits := ledger{}
 		byPeer := map[string]*corev1.Node{}
@@ -212,32 +227,38 @@ func TestDecide_RespectsLimitsAndSelectors(t *testing.T) {
 				byNode[n.Name] = peer
 			}
 		}
+
 		for _, p := range in.Pods {
 			peer := byNode[p.Spec.NodeName]
 			counts := map[string]bool{}
 			for _, s := range ParseBurst(p.Annotations[v1alpha1.AnnotationBurst]) {
 				counts[s.Peer] = p.Spec.NodeName == ""
 			}
+
 			if d := decided[p.Pod]; d.Action == Overflow {
 				peer = d.Peer
 			}
+
 			if peer != "" {
 				if !strings.Contains(decided[p.Pod].Message, "can preempt") { // that takes the capacity of its victims
 					nodes.add(peer, p)
 				}
 				counts[peer] = true
 			}
+
 			for at, here := range counts {
 				if here {
 					limits.add(fmt.Sprint(p.Policy, at), p)
 				}
 			}
 		}
+
 		for _, p := range in.Pods {
 			d, ok := decided[p.Pod]
 			if !ok || d.Action != Overflow {
 				continue
 			}
+
 			overflowed++
 			node := byPeer[d.Peer]
 			if strings.Contains(d.Message, "can preempt") {
@@ -247,6 +268,7 @@ func TestDecide_RespectsLimitsAndSelectors(t *testing.T) {
 			} else if why := nodes.exceeded(d.Peer, node.Status.Allocatable, p); why != "" {
 				t.Errorf("seed %d: %s", seed+round, why)
 			}
+
 			for _, peer := range in.Policies[p.Policy].Peers {
 				limit := peer.MaxRequests.DeepCopy()
 				if limit == nil {
@@ -259,11 +281,13 @@ func TestDecide_RespectsLimitsAndSelectors(t *testing.T) {
 					t.Errorf("seed %d: policy %s", seed+round, why)
 				}
 			}
+
 			for _, violation := range placementViolations(p, node) {
 				t.Errorf("seed %d: %s on %s, %s", seed+round, p.Name, node.Name, violation)
 			}
 		}
 	}
+
 	if overflowed < rounds/4 {
 		t.Errorf("only %d pods overflowed in %d clusters: nothing is tested", overflowed, rounds)
 	}
@@ -292,11 +316,13 @@ func TestDecide_IndependentOfInputOrder(t *testing.T) {
 		if diff := cmp.Diff(generate(seed+round), in); diff != "" {
 			t.Fatalf("seed %d: the input was changed (-before +after):\n%s", seed+round, diff)
 		}
+
 		rng := rand.New(rand.NewPCG(seed, round))
 		in.Nodes = append([]*corev1.Node{}, in.Nodes...)
 		in.Pods = append([]Pod{}, in.Pods...)
 		rng.Shuffle(len(in.Nodes), reflect.Swapper(in.Nodes))
 		rng.Shuffle(len(in.Pods), reflect.Swapper(in.Pods))
+
 		order := rng.Perm(len(in.Policies))
 		policies := make([]Policy, len(order))
 		states := make([]State, len(order))
@@ -304,11 +330,13 @@ func TestDecide_IndependentOfInputOrder(t *testing.T) {
 			policies[after] = in.Policies[before]
 			states[after] = want.Policies[before]
 		}
+
 		for i := range in.Pods {
 			if in.Pods[i].Policy >= 0 {
 				in.Pods[i].Policy = order[in.Pods[i].Policy]
 			}
 		}
+
 		in.Policies = policies
 		want.Policies = states
 		if diff := cmp.Diff(want, Decide(in)); diff != "" {
@@ -327,6 +355,7 @@ func TestDecide_RespectsMaxConcurrent(t *testing.T) {
 		for _, n := range in.Nodes {
 			virtual[n.Name] = n.Labels[v1alpha1.LabelPeer] != ""
 		}
+
 		coming := map[int]int{}
 		leaving := map[int]int{}
 		for _, p := range in.Pods {
@@ -339,10 +368,12 @@ func TestDecide_RespectsMaxConcurrent(t *testing.T) {
 					}
 				}
 			}
+
 			if virtual[p.Spec.NodeName] && (p.DeletionTimestamp != nil || p.Labels[v1alpha1.LabelMoving] != "") {
 				leaving[p.Policy]++
 			}
 		}
+
 		for i, policy := range in.Policies {
 			maximum := defaultMaxConcurrent
 			if n := policy.Burst.ComeHome.MaxConcurrent; n != nil {
@@ -353,6 +384,7 @@ func TestDecide_RespectsMaxConcurrent(t *testing.T) {
 			}
 		}
 	}
+
 	if returned < rounds/10 {
 		t.Errorf("only %d pods came home in %d clusters: nothing is tested", returned, rounds)
 	}
@@ -365,12 +397,14 @@ func largeInput() Input {
 	for i := range 200 {
 		in.Nodes = append(in.Nodes, localNode(fmt.Sprintf("own-%03d", i), "25"))
 	}
+
 	var peers []string
 	for i := range 50 {
 		peer := fmt.Sprintf("peer-%02d", i)
 		peers = append(peers, peer)
 		in.Nodes = append(in.Nodes, virtualNode(peer, fmt.Sprint(40+i)))
 	}
+
 	for i := range 20 {
 		p := newPolicy(v1alpha1.Burst{}, peers...)
 		p.Name = fmt.Sprintf("policy-%d", i)
@@ -380,6 +414,7 @@ func largeInput() Input {
 		}
 		in.Policies = append(in.Policies, p)
 	}
+
 	for i := range 10000 {
 		p := newPod(fmt.Sprintf("web%d-%d", i%200, i), requesting("cpu", fmt.Sprintf("%dm", 900+i%7*50), "memory", "1Gi"))
 		p.Policy = i % 20
@@ -397,6 +432,7 @@ func largeInput() Input {
 		}
 		in.Pods = append(in.Pods, p)
 	}
+
 	return in
 }
 
@@ -409,6 +445,7 @@ func BenchmarkDecidePools(b *testing.B) {
 			n.Status.Allocatable[corev1.ResourcePods] = resource.MustParse("8000")
 			in.Nodes = append(in.Nodes, n)
 		}
+
 		for i := range pods {
 			p := newPod(fmt.Sprintf("web%d-%d", i%200, i), requesting("cpu", fmt.Sprintf("%dm", 900+i%7*50)))
 			switch i % 4 {
@@ -422,6 +459,7 @@ func BenchmarkDecidePools(b *testing.B) {
 			}
 			in.Pods = append(in.Pods, p)
 		}
+
 		b.Run(fmt.Sprint(pods), func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

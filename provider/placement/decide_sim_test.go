@@ -64,13 +64,16 @@ func (s *simulation) run(d time.Duration, each func()) {
 		if each != nil {
 			each()
 		}
+
 		for _, set := range s.sets {
 			s.scale(set)
 		}
+
 		s.schedule()
 		for _, pool := range s.pools {
 			s.provide(pool)
 		}
+
 		s.start()
 		s.evict()
 		if s.changed || (!s.next.IsZero() && !s.now.Before(s.next)) {
@@ -100,6 +103,7 @@ func (s *simulation) scale(set *replicaSet) {
 		s.pods = append(s.pods, &p)
 		s.changed = true
 	}
+
 	slices.SortFunc(owned, func(a, b *Pod) int {
 		return cmp.Or(cmp.Compare(deletionCost(a), deletionCost(b)), strings.Compare(b.Name, a.Name))
 	})
@@ -129,13 +133,16 @@ func (s *simulation) schedule() {
 	for _, n := range s.nodes {
 		free[n.Name] = n.Status.Allocatable.Cpu().Value()
 	}
+
 	for _, p := range s.pods {
 		free[p.Spec.NodeName] -= cpuOf(p)
 	}
+
 	for _, p := range s.pods {
 		if p.Spec.NodeName != "" {
 			continue
 		}
+
 		var best *corev1.Node
 		for _, n := range s.nodes {
 			peer := n.Labels[v1alpha1.LabelPeer]
@@ -144,6 +151,7 @@ func (s *simulation) schedule() {
 				best = n
 			}
 		}
+
 		if best != nil {
 			free[best.Name] -= cpuOf(p)
 			s.updatePod(p, func(p *corev1.Pod) {
@@ -220,6 +228,7 @@ func (s *simulation) decide() {
 		}
 		in.Pods = append(in.Pods, *p)
 	}
+
 	out := Decide(in)
 	s.history = out.History
 	s.next = out.Next
@@ -267,6 +276,7 @@ func TestSimulation_OscillatingLoad(t *testing.T) {
 			if foreign && period > 5*time.Minute {
 				continue // capacity lasts longer than the stabilization window, so coming home is correct
 			}
+
 			t.Run(fmt.Sprintf("%s, every %v", name, period), func(t *testing.T) {
 				web := &replicaSet{name: "web", replicas: 55}
 				other := &replicaSet{name: "other", policy: -1, replicas: 45}
@@ -276,6 +286,7 @@ func TestSimulation_OscillatingLoad(t *testing.T) {
 				if foreign {
 					oscillating = other
 				}
+
 				middle := oscillating.replicas
 				if foreign { // the other workload starts first, at its peak
 					s.sets = []*replicaSet{other}
@@ -284,6 +295,7 @@ func TestSimulation_OscillatingLoad(t *testing.T) {
 					s.sets = append(s.sets, web)
 					s.run(20*time.Second, nil)
 				}
+
 				began := s.now
 				s.run(20*time.Minute, func() {
 					swing := math.Cos(2 * math.Pi * float64(s.now.Sub(began)) / float64(period))
@@ -291,12 +303,14 @@ func TestSimulation_OscillatingLoad(t *testing.T) {
 					_, away := s.countPods(web)
 					maxInPeers = max(maxInPeers, away)
 				})
+
 				if maxInPeers == 0 {
 					t.Error("nothing overflowed: nothing is tested")
 				}
 				if len(s.cameHome) > 0 {
 					t.Errorf("%d pods came home: %s", len(s.cameHome), s.cameHome[0])
 				}
+
 				for uid, times := range s.sent {
 					if times > 1 {
 						t.Errorf("%s was sent %d times", uid, times)
@@ -363,6 +377,7 @@ func TestSimulation_SchedulerRejectsHome(t *testing.T) {
 	if _, away := s.countPods(web); away != 20 || len(s.pods) != 20 {
 		t.Errorf("%d of %d pods in peers, want 20 of 20", away, len(s.pods))
 	}
+
 	s.rejectHome = false
 	s.run(24*time.Hour, nil)
 	if home, _ := s.countPods(web); home != 20 {
@@ -383,12 +398,14 @@ func TestSimulation_Restart(t *testing.T) {
 	s.run(time.Minute, nil)
 	other.replicas = 0
 	s.run(defaultStabilization-time.Minute, nil)
+
 	s.history = History{}
 	s.changed = true
 	s.run(defaultStabilization-time.Second, nil)
 	if len(s.cameHome) > 0 {
 		t.Errorf("too early after a restart: %s", s.cameHome[0])
 	}
+
 	s.run(6*time.Second, nil)
 	s.history = History{}
 	s.changed = true

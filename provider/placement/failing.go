@@ -22,10 +22,12 @@ func (p *pass) isStuck(c *candidatePod) (stuck bool, due time.Time) {
 	if !known || Ready(c.Pod.Pod) {
 		return false, time.Time{}
 	}
+
 	ready := NodeReady(p.snapshot.nodes[i].Node)
 	if ready == nil {
 		return false, time.Time{}
 	}
+
 	since := later(unreadySince(c.Pod.Pod), boundSince(c.Pod.Pod)) // the pod may have been pending for a long time
 	since = later(since, ready.LastTransitionTime.Time)
 	if cond := c.pendingTwin(); cond != nil {
@@ -36,6 +38,7 @@ func (p *pass) isStuck(c *candidatePod) (stuck bool, due time.Time) {
 	} else { // the twin has no node, or its kubelet has not reported yet
 		since = since.Add(p.snapshot.nodes[i].startsWithin())
 	}
+
 	due = since.Add(stuckTimeout)
 	return !p.in.Now.Before(due), due
 }
@@ -48,6 +51,7 @@ func (p *pass) recordFailingPlaces() {
 		if len(r.places)+len(r.missing) < 2 {
 			continue // there is no alternative
 		}
+
 		for _, c := range r.pods {
 			if c.location != atPeer || c.isTerminating() || c.isReleased() {
 				continue
@@ -87,9 +91,11 @@ func (h *returnPlanner) moveStuck(c *candidatePod) {
 			fmt.Sprintf("comes home from %s, where it has not been Ready for %s", c.node.place, stuckTimeout))
 		return
 	}
+
 	if c.KeptAtHome != "" || h.policy.returnsOnRequest() || !h.isFailing(h.policy, c.node) {
 		return
 	}
+
 	replacement := h.replacement(c)
 	h.policy.chargePeer(c.peer, c.shape.requests, -1)
 	options := slices.DeleteFunc(h.options(newBatch(replacement)), func(o *place) bool { return h.isFailing(h.policy, o.node) })
@@ -97,6 +103,7 @@ func (h *returnPlanner) moveStuck(c *candidatePod) {
 		h.policy.chargePeer(c.peer, c.shape.requests, 1)
 		return
 	}
+
 	to, _ := h.policy.best(c, options)
 	h.reserve(to.node, replacement.shape)
 	h.policy.chargePeer(to.node.peer, c.shape.requests, 1)

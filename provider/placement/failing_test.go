@@ -59,6 +59,7 @@ func TestDecide_NextPeer(t *testing.T) {
 			if row.unreachable {
 				status = corev1.ConditionUnknown
 			}
+
 			west.Status.Conditions = []corev1.NodeCondition{{
 				Type: corev1.NodeReady, Status: status, LastTransitionTime: metav1.NewTime(row.since),
 			}}
@@ -74,6 +75,7 @@ func TestDecide_NextPeer(t *testing.T) {
 				}
 				got = append(got, line)
 			}
+
 			if diff := cmp.Diff(row.want, got); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}

@@ -95,6 +95,7 @@ func newNodeSnapshot(in Input) *nodeSnapshot {
 		classes: map[string]*podClass{}, shapes: map[string]*podShape{},
 	}
 	b.resources = newResourceIndex(in.Pods, b.exclusive)
+
 	nodes := slices.SortedFunc(slices.Values(in.Nodes), func(a, c *corev1.Node) int { return cmp.Compare(a.Name, c.Name) })
 	b.nodes = make([]node, len(nodes))
 	for i, n := range nodes {
@@ -111,6 +112,7 @@ func newNodeSnapshot(in Input) *nodeSnapshot {
 		}
 		b.joining = b.joining || isJoining(n, in.Now)
 	}
+
 	slices.SortStableFunc(b.virtual, func(a, c *node) int { return cmp.Or(cmp.Compare(a.peer, c.peer), cmp.Compare(a.order(), c.order())) })
 	for i, n := range b.virtual {
 		n.ordinal = i
@@ -128,9 +130,11 @@ func (b *nodeSnapshot) addVirtual(n *node) {
 			n.pool = t.Value
 		}
 	}
+
 	if r := fit.RestrictionsOf(n.Node); !slices.Contains(b.restrictions, r) {
 		b.restrictions = append(b.restrictions, r)
 	}
+
 	b.describePool(n)
 	b.virtual = append(b.virtual, n)
 }
@@ -177,11 +181,13 @@ func (b *nodeSnapshot) shape(pod *corev1.Pod, requests vector, ignorePeer bool) 
 		delete(pod.Spec.NodeSelector, v1alpha1.LabelPeer)
 		delete(pod.Spec.NodeSelector, v1alpha1.LabelPool)
 	}
+
 	class := b.classOf(pod)
 	key := make([]byte, 0, 8*(len(requests)+1))
 	for _, n := range append(vector{int64(class.id)}, requests...) {
 		key = binary.BigEndian.AppendUint64(key, uint64(n))
 	}
+
 	s := b.shapes[string(key)]
 	if s == nil {
 		s = &podShape{class, requests}
@@ -203,6 +209,7 @@ func (b *nodeSnapshot) classOf(pod *corev1.Pod) *podClass {
 		}
 		b.classes[key] = c
 	}
+
 	return c
 }
 
@@ -213,9 +220,11 @@ func classKey(pod *corev1.Pod) string {
 	for _, name := range slices.Sorted(maps.Keys(pod.Spec.NodeSelector)) {
 		fmt.Fprintf(&key, "%s=%s,", name, pod.Spec.NodeSelector[name])
 	}
+
 	for _, t := range pod.Spec.Tolerations {
 		key.WriteString("|" + t.Key + "," + string(t.Operator) + "," + t.Value + "," + string(t.Effect))
 	}
+
 	if a := pod.Spec.Affinity; a != nil && a.NodeAffinity != nil && a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
 		raw, err := a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.Marshal()
 		if err != nil {

@@ -41,6 +41,7 @@ func newResourceIndex(pods []Pod, exclusive []exclusiveResource) resourceIndex {
 			seen[name] = true
 		}
 	}
+
 	delete(seen, corev1.ResourcePods)
 	out := append(resourceIndex{corev1.ResourcePods}, slices.Sorted(maps.Keys(seen))...)
 	for _, s := range exclusive {
@@ -76,6 +77,7 @@ func (u resourceIndex) limits(pods *int32, list corev1.ResourceList) vector {
 			v[i] = amount(name, q)
 		}
 	}
+
 	if pods != nil && (v[0] == unlimited || int64(*pods) < v[0]) {
 		v[0] = int64(*pods)
 	}
@@ -200,6 +202,7 @@ func (r *freeCapacity) fitAllAtHome(pods []*candidatePod) bool {
 		}
 		return r.free[i]
 	}
+
 	for _, c := range pods {
 		s := c.shape
 		r.fitAtHome(s) // advances r.searchFrom
@@ -207,14 +210,17 @@ func (r *freeCapacity) fitAllAtHome(pods []*candidatePod) bool {
 		for k < len(s.home) && free(s.home[k]).firstInsufficient(s.requests) >= 0 {
 			k++
 		}
+
 		if k == len(s.home) {
 			return false
 		}
+
 		v := slices.Clone(free(s.home[k]))
 		v.add(s.requests, -1)
 		left[s.home[k]] = v
 		searchFrom[s] = k
 	}
+
 	return true
 }
 
@@ -232,6 +238,7 @@ func (r *freeCapacity) firstBelowHeadroom(s *podShape, percent int64) int {
 		}
 		r.sums[s.podClass] = free
 	}
+
 	for i, n := range s.requests[:r.numRegular()] {
 		if n > 0 && free[i]-n < all[i]/100*percent+all[i]%100*percent/100 {
 			return i

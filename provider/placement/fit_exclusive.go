@@ -30,12 +30,15 @@ func newExclusiveResources(pods []Pod) []exclusiveResource {
 		if pod == nil || (pods[i].Policy < 0 && !pods[i].Steered) {
 			continue
 		}
+
 		for port := range hostPorts(pod) {
 			found[port] = exclusiveResource{name: port, usedBy: func(o *corev1.Pod) bool { return hostPorts(o)[port] }}
 		}
+
 		if pods[i].Policy < 0 && pendingTwin(pod) == nil {
 			continue // the scheduler places it
 		}
+
 		for _, term := range fit.SelfAntiAffinity(pod) {
 			name := corev1.ResourceName(fmt.Sprintf("another pod of %s/%s", pod.Namespace, metav1.FormatLabelSelector(term.LabelSelector)))
 			selector, err := metav1.LabelSelectorAsSelector(term.LabelSelector)
@@ -48,6 +51,7 @@ func newExclusiveResources(pods []Pod) []exclusiveResource {
 			}}
 		}
 	}
+
 	out := make([]exclusiveResource, 0, len(found))
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		out = append(out, found[name])
@@ -71,5 +75,6 @@ func hostPorts(pod *corev1.Pod) map[corev1.ResourceName]bool {
 			out[corev1.ResourceName(fmt.Sprintf("host port %s/%d", protocol, p.HostPort))] = true
 		}
 	}
+
 	return out
 }

@@ -33,6 +33,7 @@ func (b *nodeSnapshot) describePool(n *node) {
 	if n.info == nil {
 		return
 	}
+
 	n.largest = b.hostVector(n.info.LargestNode, nil)
 	n.hosts = &hosts{searchFrom: map[*podShape]int{}}
 	for _, free := range n.info.FreeNodes {
@@ -40,9 +41,11 @@ func (b *nodeSnapshot) describePool(n *node) {
 			n.hosts.groups = append(n.hosts.groups, hostGroup{free.Count, b.hostVector(free.Free, n.info.LargestNode)})
 		}
 	}
+
 	if n.info.CanGrow() {
 		n.hosts.newNode = b.hostVector(n.info.Grows.NodeSize, nil)
 	}
+
 	for i, s := range b.exclusive {
 		if s.antiAffinity {
 			n.allocatable[b.numRegular()+i] = fit.Hosts(n.Node, n.info)
@@ -63,6 +66,7 @@ func (b *nodeSnapshot) hostVector(list, others corev1.ResourceList) vector {
 			v[i] = math.MaxInt64
 		}
 	}
+
 	return v
 }
 
@@ -92,16 +96,19 @@ func (h *hosts) reserve(s *podShape) {
 	if h == nil {
 		return
 	}
+
 	k := h.find(s)
 	if k < 0 {
 		return
 	}
+
 	left := slices.Clone(h.groups[k].free)
 	left.add(s.requests, -1)
 	if h.groups[k].count == 1 {
 		h.groups[k].free = left
 		return
 	}
+
 	h.groups[k].count--
 	h.groups = append(h.groups, hostGroup{1, left})
 }
@@ -111,6 +118,7 @@ func (h *hosts) fitsAll(pods []*candidatePod) bool {
 	if h == nil || len(pods) == 1 {
 		return h.fits(pods[0].shape)
 	}
+
 	trial := &hosts{groups: slices.Clone(h.groups), newNode: h.newNode, searchFrom: maps.Clone(h.searchFrom)}
 	for _, c := range pods {
 		if !trial.fits(c.shape) {
@@ -141,11 +149,13 @@ func (p *pass) reserveUnreported() {
 			bound[c.node] = append(bound[c.node], c)
 		}
 	}
+
 	for n, pods := range bound {
 		excess := len(pods) - max(0, int(n.info.ScheduledPods))
 		if excess <= 0 {
 			continue
 		}
+
 		slices.SortStableFunc(pods, func(a, b *candidatePod) int {
 			return cmp.Or(cmp.Compare(a.progress(), b.progress()), b.CreationTimestamp.Compare(a.CreationTimestamp.Time))
 		})
@@ -188,6 +198,7 @@ func (p *pass) insufficientReason(n *node, b *batch) string {
 	if n.isHeldFrom(b.pods[0]) {
 		return name + " keeps its capacity for a pod with a higher priority"
 	}
+
 	if n.info != nil {
 		if n.isExhausted() {
 			name += " is exhausted and"
@@ -198,6 +209,7 @@ func (p *pass) insufficientReason(n *node, b *batch) string {
 			}
 		}
 	}
+
 	switch unit := free.firstInsufficient(b.total); {
 	case unit >= p.snapshot.numRegular():
 		return name + " has no capacity for " + resources.format(unit, 1)
@@ -207,5 +219,6 @@ func (p *pass) insufficientReason(n *node, b *batch) string {
 	case len(b.pods) > 1:
 		return fmt.Sprintf("%s has no nodes that fit all %d pods", name, len(b.pods))
 	}
+
 	return fmt.Sprintf("%s has no node with capacity for %s", name, resources.formatRequests(b.total))
 }

@@ -48,10 +48,12 @@ func (c *candidatePod) isMisplaced() bool {
 	if selected, found := c.Spec.NodeSelector[v1alpha1.LabelPeer]; found && selected != peer {
 		return true
 	}
+
 	a := c.Spec.Affinity
 	if a == nil || a.NodeAffinity == nil || a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		return false
 	}
+
 	excludes := func(r corev1.NodeSelectorRequirement) bool {
 		return r.Key == v1alpha1.LabelPeer && ((r.Operator == corev1.NodeSelectorOpIn && !slices.Contains(r.Values, peer)) ||
 			(r.Operator == corev1.NodeSelectorOpExists && peer == Home) || (r.Operator == corev1.NodeSelectorOpDoesNotExist && peer != Home))

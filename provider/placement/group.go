@@ -24,10 +24,12 @@ func (p *pass) collectGroups() {
 		if c.Group == "" || c.isTerminating() || c.Migrating {
 			continue
 		}
+
 		key := [2]string{c.Namespace, c.Group}
 		if groups[key] == nil {
 			groups[key] = &podGroup{}
 		}
+
 		g := groups[key]
 		c.group = g
 		g.members = append(g.members, c)
@@ -43,6 +45,7 @@ func (p *pass) decideGroup(g *podGroup) {
 	if g.decided {
 		return
 	}
+
 	g.decided = true
 	waiting := slices.DeleteFunc(slices.Clone(g.members), func(c *candidatePod) bool { return c.location != gated || c.policy == nil })
 	name := "its group " + waiting[0].Group
@@ -50,6 +53,7 @@ func (p *pass) decideGroup(g *podGroup) {
 		p.holdGroup(waiting, ReasonWaitingForPVC, waiting[i].Volumes.String())
 		return
 	}
+
 	switch lead := g.lead(); {
 	case slices.ContainsFunc(g.members, (*candidatePod).isTakenBack):
 		p.awaitGroup(waiting, name+" is being taken back from a peer")
@@ -90,6 +94,7 @@ func (p *pass) placeGroup(b *batch, name string) {
 		p.admitAll(b.pods, ReasonRoomAtHome, "there is capacity at home for "+name)
 		return
 	}
+
 	// At the gate, such a group would never be seen by an autoscaler, and never preempt.
 	if i := slices.IndexFunc(b.pods, func(c *candidatePod) bool { return c.KeptAtHome != "" }); i >= 0 {
 		p.admitAll(b.pods, ReasonKeptAtHome, b.pods[i].KeptAtHome)
@@ -124,12 +129,14 @@ func (p *pass) whyNotAtHome(b *batch, name string) (reason, why string) {
 			return ReasonRequiresPeer, c.Volumes.Message
 		}
 	}
+
 	for _, s := range b.shares {
 		if unit := s.overThreshold(); unit >= 0 {
 			return ReasonOverThreshold, fmt.Sprintf("%s would exceed the threshold of %s of policy %s", name,
 				p.snapshot.resources.format(unit, s.policy.threshold[unit]), s.policy.key())
 		}
 	}
+
 	if !p.projectedCapacity().fitAllAtHome(b.pods) {
 		return ReasonNoRoomAtHome, fmt.Sprintf("home has no capacity for the %s of %s", formatPodCount(len(b.pods)), name)
 	}
@@ -147,6 +154,7 @@ func (p *pass) followGroup(pods []*candidatePod, lead *candidatePod, name string
 		p.admitAll(pods, ReasonWithGroup, name+" is at home")
 		return
 	}
+
 	to := lead.node
 	if i := slices.IndexFunc(p.snapshot.peers[lead.peer], lead.isSentTo); to == nil && i >= 0 {
 		to = p.snapshot.peers[lead.peer][i]
@@ -155,6 +163,7 @@ func (p *pass) followGroup(pods []*candidatePod, lead *candidatePod, name string
 		p.holdGroup(pods, ReasonNoPeerHasRoom, name+" was sent to "+lead.peer+", whose virtual node is gone: delete the group's pods")
 		return
 	}
+
 	for _, c := range pods {
 		if c.KeptAtHome != "" {
 			p.holdGroup([]*candidatePod{c}, ReasonKeptAtHome, name+" is in "+to.place+", but "+c.KeptAtHome)

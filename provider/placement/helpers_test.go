@@ -59,6 +59,7 @@ func newPod(name string, options ...podOption) Pod {
 		}},
 		Requests: resourceList("cpu", "1"), Movable: true, Settled: true,
 	}
+
 	for _, o := range options {
 		o(&p)
 	}

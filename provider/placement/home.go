@@ -25,6 +25,7 @@ func (p *pass) comeHome() {
 	for _, r := range policies {
 		inProgress = append(inProgress, p.reserveForReturns(r))
 	}
+
 	p.out.History = History{Room: map[string][]Sample{}, Returned: map[string]Return{}}
 	for i, r := range policies {
 		p.bringHome(r, inProgress[i], observed)
@@ -57,6 +58,7 @@ func (p *pass) reserveForReturns(r *policyState) *returnsInProgress {
 		if out.until.IsZero() || (!t.until.IsZero() && t.until.Before(out.until)) {
 			out.until = t.until
 		}
+
 		for _, c := range t.gone[:max(0, len(t.gone)-t.replaced)] {
 			s := p.replacementShape(c)
 			if i := p.capacity.fitAtHome(s); i >= 0 {
@@ -65,6 +67,7 @@ func (p *pass) reserveForReturns(r *policyState) *returnsInProgress {
 			out.pendingRequests.add(s.requests, 1)
 		}
 	}
+
 	return out
 }
 
@@ -81,28 +84,34 @@ func (p *pass) movesByOwner(r *policyState) map[types.UID]*ownerMoves {
 		}
 		return owners[c.owner()]
 	}
+
 	for _, c := range r.pods {
 		if c.location != atPeer || (!c.isTerminating() && !c.isReleased()) {
 			continue
 		}
+
 		t := movesOf(c)
 		t.leaving++
 		if c.isTerminating() && c.isReleased() {
 			continue // its replacement is Ready
 		}
+
 		t.gone = append(t.gone, c)
 		if left := c.leftAt(); t.since.IsZero() || left.Before(t.since) {
 			t.since = left
 		}
 	}
+
 	for _, c := range r.pods {
 		if c.isTerminating() || c.isReleased() || c.location == onUnknownNode {
 			continue
 		}
+
 		t := owners[c.owner()]
 		if t != nil && !c.CreationTimestamp.Time.Before(t.since.Truncate(time.Second)) {
 			t.replaced++
 		}
+
 		until := c.CreationTimestamp.Add(arrivalTimeout)
 		if (c.location == atHome || c.location == unscheduled) && !Ready(c.Pod.Pod) && p.in.Now.Before(until) {
 			t := movesOf(c)
@@ -112,6 +121,7 @@ func (p *pass) movesByOwner(r *policyState) map[types.UID]*ownerMoves {
 			}
 		}
 	}
+
 	return owners
 }
 
@@ -124,6 +134,7 @@ func (c *candidatePod) leftAt() time.Time {
 	if c.DeletionTimestamp == nil {
 		return c.CreationTimestamp.Time
 	}
+
 	var grace time.Duration
 	if c.DeletionGracePeriodSeconds != nil {
 		grace = time.Duration(*c.DeletionGracePeriodSeconds) * time.Second
@@ -147,6 +158,7 @@ func (p *pass) bringHome(r *policyState, inProgress *returnsInProgress, observed
 	if len(candidates) == 0 {
 		return
 	}
+
 	p.requeueAt(until)
 	fitting, why := p.countReturnable(r, candidates, rejected, observed)
 	h := &returnPlanner{
@@ -155,6 +167,7 @@ func (p *pass) bringHome(r *policyState, inProgress *returnsInProgress, observed
 	if h.slots <= 0 {
 		p.requeueAt(inProgress.until)
 	}
+
 	h.used.add(inProgress.pendingRequests, 1)
 	for _, c := range candidates {
 		if h.slots <= 0 {
@@ -162,11 +175,13 @@ func (p *pass) bringHome(r *policyState, inProgress *returnsInProgress, observed
 		}
 		h.consider(c)
 	}
+
 	if h.started > 0 {
 		last := p.out.History.Returned[r.key()]
 		last.Last = p.in.Now
 		p.out.History.Returned[r.key()] = last
 	}
+
 	r.state.Returning += h.started
 	if r.state.Returning == 0 {
 		r.state.Held = p.heldReason(r, h, fitting, why)
@@ -181,18 +196,21 @@ func (p *pass) countReturnable(r *policyState, candidates []*candidatePod, rejec
 	} else {
 		fitting, why = p.countFitting(r, candidates, observed, r.headroom)
 	}
+
 	stable, next := p.recordFitting(r.key(), r.stabilization, fitting)
 	r.state.Returnable = min(fitting, stable)
 	p.requeueAt(next)
 	if r.Burst.ComeHome.HeadroomPercent != nil {
 		return fitting, why
 	}
+
 	// The default headroom only delays a return. Otherwise one pod could keep a node in the peer for ever.
 	tight := fitting
 	window := headroomWindows * r.stabilization
 	if rejected == nil && fitting < len(candidates) {
 		tight, _ = p.countFitting(r, candidates, observed, 0)
 	}
+
 	stable, next = p.recordFitting(r.key()+" without headroom", window, tight)
 	stable = min(tight, stable)
 	if stable > r.state.Returnable {
@@ -204,6 +222,7 @@ func (p *pass) countReturnable(r *policyState, candidates []*candidatePod, rejec
 		p.requeueAt(next)
 		why += fmt.Sprintf(" until pods have fit for %s", window)
 	}
+
 	return fitting, why
 }
 
@@ -226,22 +245,26 @@ func (h *returnPlanner) consider(c *candidatePod) {
 		h.blocked = c
 		return
 	}
+
 	repatriated := h.policy.isRepatriated(c)
 	if !repatriated && h.policy.returnsOnRequest() {
 		return
 	}
+
 	if !Ready(c.Pod.Pod) {
 		stuck, due := h.isStuck(c)
 		if stuck && !c.canTakeBack() && !c.isTakenBack() {
 			h.moveStuck(c)
 			return
 		}
+
 		h.requeueAt(due)
 		if repatriated || h.stable > 0 {
 			h.unready++
 		}
 		return
 	}
+
 	if !repatriated && h.stable <= 0 {
 		return
 	}
@@ -249,19 +272,23 @@ func (h *returnPlanner) consider(c *candidatePod) {
 		h.unsettled = c
 		return
 	}
+
 	headroom := h.policy.headroom
 	if repatriated {
 		headroom = 0
 	}
+
 	nodeIndex, _ := h.fitReplacement(h.capacity, h.used, c, headroom)
 	if nodeIndex < 0 {
 		return
 	}
+
 	h.reserveReturn(c, nodeIndex)
 	if repatriated {
 		h.decide(c, ComeHome, c.node, ReasonRepatriated, fmt.Sprintf("comes home from %s, as requested", c.node.place))
 		return
 	}
+
 	h.stable--
 	h.decide(c, ComeHome, c.node, ReasonRoomAtHome,
 		fmt.Sprintf("comes home from %s: there has been capacity for %s of policy %s for %s", c.node.place,
@@ -286,6 +313,7 @@ func (r *policyState) returnCandidates() []*candidatePod {
 			out = append(out, c)
 		}
 	}
+
 	rank := r.placeRanks()
 	slices.SortFunc(out, func(a, b *candidatePod) int {
 		byRequest := 0
@@ -317,10 +345,12 @@ func (r *policyState) placeRanks() func(*node) int {
 		}
 		return cmp.Or(cmp.Compare(a.peer, b.peer), byPrice)
 	})
+
 	ranks := map[*node]int{}
 	for rank, o := range places {
 		ranks[o.node] = rank
 	}
+
 	return func(n *node) int {
 		if rank, allowed := ranks[n]; allowed {
 			return rank
@@ -344,6 +374,7 @@ func (p *pass) countFitting(r *policyState, candidates []*candidatePod, observed
 		used.add(s.requests, 1)
 		n++
 	}
+
 	return n, why
 }
 
@@ -360,6 +391,7 @@ func (p *pass) recentlyUnschedulable(r *policyState) (c *candidatePod, until tim
 			return c, until
 		}
 	}
+
 	return nil, time.Time{}
 }
 
@@ -375,6 +407,7 @@ func (p *pass) fitReplacement(capacity *freeCapacity, used vector, c *candidateP
 			return -1, "the threshold of " + p.snapshot.resources.format(unit, r.threshold[unit]) + " is reached"
 		}
 	}
+
 	nodeIndex = capacity.fitAtHome(s)
 	if nodeIndex < 0 {
 		return -1, "no node has capacity for " + p.snapshot.resources.formatRequests(s.requests)

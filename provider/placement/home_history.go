@@ -13,6 +13,7 @@ func (p *pass) recordFitting(key string, window time.Duration, fitting int) (sta
 	for len(samples) > 1 && !samples[1].At.After(windowStart) {
 		samples = samples[1:]
 	}
+
 	p.out.History.Room[key] = samples
 	for _, s := range samples {
 		if s.At.After(windowStart) && s.Count > stable {
@@ -31,6 +32,7 @@ func (p *pass) updateReturnBackoff(r *policyState, rejected *candidatePod) {
 	if !known {
 		return
 	}
+
 	switch window := r.stabilization << last.Failed; {
 	case last.Last.IsZero():
 	case rejected != nil && !rejected.CreationTimestamp.Time.Before(last.Last.Truncate(time.Second)):
@@ -38,9 +40,11 @@ func (p *pass) updateReturnBackoff(r *policyState, rejected *candidatePod) {
 	case p.in.Now.Sub(last.Last) > window:
 		last = Return{}
 	}
+
 	if last != (Return{}) {
 		p.out.History.Returned[r.key()] = last
 	}
+
 	r.failedReturns = last.Failed
 	r.stabilization = r.stabilization << last.Failed
 }
@@ -81,6 +85,7 @@ func (p *pass) heldReason(r *policyState, h *returnPlanner, fitting int, why str
 				break
 			}
 		}
+
 		held := fmt.Sprintf("home has had capacity for %s since %s; the move home starts at %s if that lasts", formatPodCount(since.Count),
 			formatTime(since.At), formatTime(since.At.Add(r.stabilization)))
 		if r.failedReturns > 0 {
@@ -89,6 +94,7 @@ func (p *pass) heldReason(r *policyState, h *returnPlanner, fitting int, why str
 		}
 		return held
 	}
+
 	return "the free capacity at home is reserved for pods that are already moving"
 }
 

@@ -199,6 +199,7 @@ func TestDecide_ComeHome(t *testing.T) {
 			if row.change != nil {
 				row.change(&in)
 			}
+
 			out := Decide(in)
 			got := formatDecisions(out.Decisions)
 			if (len(row.state.Held) == 0 && row.state.Returnable > 1) || row.state.Returning > 1 {
@@ -207,9 +208,11 @@ func TestDecide_ComeHome(t *testing.T) {
 					got += fmt.Sprintf("%s %s %s\n", d.Action, d.Pod.Name, d.Peer)
 				}
 			}
+
 			if diff := cmp.Diff(row.want, got); diff != "" {
 				t.Errorf("decisions (-want +got):\n%s", diff)
 			}
+
 			state := out.Policies[0]
 			state.Home = 0
 			state.Peers = nil

@@ -24,6 +24,7 @@ func TestNext_RandomInterleaving(t *testing.T) {
 						t.Fatalf("%d of %d moved:\n%s", c.ReadyAt("west"), share, c)
 					}
 				}
+
 				c.ExpectMovedOnce(replicas)
 				c.Moved = map[types.UID]int{}
 				c.Created = 0
@@ -78,12 +79,14 @@ func TestNext_WithFaults(t *testing.T) {
 					c.Share = w.Count
 					return w
 				}
+
 				for range c.Rand.IntN(200) {
 					if c.Rand.IntN(20) == 0 {
 						c.InjectFault()
 					}
 					c.Step(desired())
 				}
+
 				c.QuotaExceeded = false
 				c.Broken = "none"
 				c.Created = 0

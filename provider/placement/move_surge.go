@@ -23,6 +23,7 @@ func (v *moveView) nextForReplicaSet() ([]Move, bool) {
 		}
 		return moves, v.Replicas == 0 && len(v.released) == 0
 	}
+
 	moves := slices.Concat(v.restoreAtDestination(hash), v.restoreUnreplaced(hash), v.evictReleased(), v.startMoves())
 	owned, ready := v.owned()
 	reached := v.remaining() <= 0 || len(v.leaving) == 0
@@ -40,14 +41,17 @@ func (v *moveView) restoreAtDestination(hash string) []Move {
 			kept = append(kept, m)
 			continue
 		}
+
 		instead, ok := v.pickSurplus()
 		if !ok {
 			kept = append(kept, m)
 			continue
 		}
+
 		moves = append(moves, Move{Kind: Restore, Pod: m.Pod, Instead: instead, Why: "The pod stays where it is. " + v.desired.Why})
 		v.arrived = append(v.arrived, m)
 	}
+
 	v.released = kept
 	return moves
 }
@@ -65,6 +69,7 @@ func (v *moveView) restoreUnreplaced(hash string) []Move {
 	if owned == 0 {
 		hash = strings.TrimSuffix(v.released[0].Labels[appsv1.DefaultDeploymentUniqueLabelKey], MovingSuffix)
 	}
+
 	var moves []Move
 	kept := v.released[:0:0]
 	for _, m := range v.released {
@@ -76,6 +81,7 @@ func (v *moveView) restoreUnreplaced(hash string) []Move {
 		moves = append(moves, Move{Kind: Restore, Pod: m.Pod, Why: "The pod stays, because no replacement can be created: " + v.Refused})
 		missing--
 	}
+
 	v.released = kept
 	return moves
 }
@@ -101,6 +107,7 @@ func (v *moveView) pickSurplus() (instead *corev1.Pod, ok bool) {
 		v.leaving = v.leaving[1:]
 		return instead, true
 	}
+
 	return nil, false
 }
 
@@ -119,6 +126,7 @@ func (v *moveView) evictReleased() []Move {
 		}
 		moves = append(moves, Move{Kind: Evict, Pod: m.Pod, Why: "The pod is no longer needed. " + moveReason(m)})
 	}
+
 	return moves
 }
 
@@ -147,9 +155,11 @@ func (v *moveView) startMoves() []Move {
 		default:
 			moves = append(moves, v.moveReadyPod(m))
 		}
+
 		outgoing++
 		remaining--
 	}
+
 	return moves
 }
 
@@ -159,6 +169,7 @@ func (v *moveView) moveReadyPod(m Member) Move {
 	if v.NoSurge || hash == "" {
 		return Move{Kind: Evict, Pod: m.Pod, Why: v.desired.Why}
 	}
+
 	moving := &Moving{Hash: hash, To: v.desired.To, Why: v.desired.Why, At: v.now}
 	for _, owner := range m.OwnerReferences {
 		if owner.Controller != nil && *owner.Controller {

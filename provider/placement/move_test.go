@@ -28,11 +28,13 @@ func parseMembers(line string) []Member {
 		if place == "home" {
 			place = Home
 		}
+
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Name: name, UID: types.UID(name), Labels: map[string]string{"pod-template-hash": "1a"},
 			CreationTimestamp: metav1.NewTime(moveTime().Add(time.Duration(i-60) * time.Minute)),
 			OwnerReferences:   []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "web-1a", UID: "rs", Controller: new(true)}},
 		}}
+
 		pod.Spec.NodeName = "node"
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 		for trait := range strings.SplitSeq(traits, ",") {
@@ -40,6 +42,7 @@ func parseMembers(line string) []Member {
 		}
 		members = append(members, Member{Pod: pod, Place: place})
 	}
+
 	return members
 }
 
@@ -80,6 +83,7 @@ func formatMoves(moves []Move, done bool) string {
 		}
 		parts = append(parts, word)
 	}
+
 	if done {
 		parts = append(parts, "done")
 	}
@@ -246,6 +250,7 @@ func TestPlaceOf(t *testing.T) {
 			}}},
 		}}}
 	}
+
 	sent := map[string]string{v1alpha1.AnnotationBurst: "north=2026-01-02T15:04:05Z,west=2026-01-02T15:05:05Z"}
 	for name, row := range map[string]struct {
 		spec        corev1.PodSpec

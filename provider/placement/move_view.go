@@ -56,6 +56,7 @@ func newMoveView(w Workload, desired DesiredPlacement, now time.Time) *moveView 
 			v.leaving = append(v.leaving, m)
 		}
 	}
+
 	slices.SortFunc(v.leaving, v.compareLeaving)
 	slices.SortFunc(v.released, v.compareReleased)
 	return v
@@ -71,9 +72,11 @@ func (v *moveView) compareLeaving(a, b Member) int {
 		}
 		return 1
 	}
+
 	if v.Kind == kindStatefulSet {
 		return cmp.Compare(ordinal(b.Name), ordinal(a.Name))
 	}
+
 	return cmp.Or(
 		cmp.Compare(slices.Index(v.desired.Only, a.UID), slices.Index(v.desired.Only, b.UID)),
 		b.CreationTimestamp.Compare(a.CreationTimestamp.Time),
@@ -185,6 +188,7 @@ func PlaceOf(pod *corev1.Pod, peerOf func(node string) string) string {
 	if place, ok := placeByAffinity(pod); ok {
 		return place
 	}
+
 	sent := pod.Annotations[v1alpha1.AnnotationBurst]
 	last := sent[strings.LastIndexByte(sent, ',')+1:]
 	place, _, _ := strings.Cut(strings.TrimSpace(last), "=")
@@ -198,6 +202,7 @@ func placeByAffinity(pod *corev1.Pod) (string, bool) {
 	if affinity == nil || affinity.NodeAffinity == nil || affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		return "", false
 	}
+
 	terms := affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms
 	place := ""
 	known := false
@@ -209,6 +214,7 @@ func placeByAffinity(pod *corev1.Pod) (string, bool) {
 		place = p
 		known = true
 	}
+
 	return place, known
 }
 

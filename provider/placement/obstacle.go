@@ -53,11 +53,13 @@ func QuotaShortfall(quotas []corev1.ResourceQuota, spec *corev1.PodSpec) string 
 		if len(q.Spec.Scopes) > 0 || q.Spec.ScopeSelector != nil {
 			continue
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(q.Status.Hard)) {
 			need := usage[name]
 			if need.IsZero() {
 				continue
 			}
+
 			used := q.Status.Used[name].DeepCopy()
 			hard := q.Status.Hard[name]
 			used.Add(need)
@@ -68,6 +70,7 @@ func QuotaShortfall(quotas []corev1.ResourceQuota, spec *corev1.PodSpec) string 
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -83,6 +86,7 @@ func quotaUsage(spec *corev1.PodSpec) corev1.ResourceList {
 			usage[name] = quantity
 		}
 	}
+
 	for name, quantity := range resourcehelpers.PodLimits(pod, resourcehelpers.PodResourcesOptions{}) {
 		usage["limits."+name] = quantity
 	}

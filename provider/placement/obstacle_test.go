@@ -26,6 +26,7 @@ func TestObstacle(t *testing.T) {
 		Limits:   corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("1Gi")}}}}}}
 	scoped := newQuota("best", corev1.ResourcePods, "4", "4")
 	scoped.Spec.Scopes = []corev1.ResourceQuotaScope{corev1.ResourceQuotaScopeBestEffort}
+
 	for name, row := range map[string]struct {
 		noSurge bool
 		budgets []policyv1.PodDisruptionBudget

@@ -57,6 +57,7 @@ func (p *pass) place(c *candidatePod) {
 	if c.isTerminating() || p.bind(c) || c.Migrating {
 		return
 	}
+
 	switch {
 	case c.location == gated && c.group != nil && c.policy != nil:
 		p.decideGroup(c.group)
@@ -92,10 +93,12 @@ func (p *pass) decideGated(c *candidatePod) {
 		p.decideBeforeAutoscaler(c)
 		return
 	}
+
 	if r == nil || r.threshold == nil {
 		p.admit(c, ReasonNoThreshold, "no policy with a threshold applies: stays at home")
 		return
 	}
+
 	unit := firstOverLimit(r.homeUsage, c.shape.requests, r.threshold, false)
 	if unit < 0 && r.prefersPeers() {
 		p.decideBeforeAutoscaler(c)
@@ -105,12 +108,14 @@ func (p *pass) decideGated(c *candidatePod) {
 		p.admit(c, ReasonWithinThreshold, fmt.Sprintf("stays at home, within the threshold of policy %s", r.key()))
 		return
 	}
+
 	why := fmt.Sprintf("policy %s has %s at home, and its threshold is %s",
 		r.key(), p.snapshot.resources.format(unit, r.homeUsage[unit]), p.snapshot.resources.format(unit, r.threshold[unit]))
 	if conflicts := p.conflictsEverywhere(newBatch(c)); conflicts != "" {
 		p.admit(c, ReasonNoPeerHasRoom, why+", but no peer can run it: "+conflicts)
 		return
 	}
+
 	b := newBatch(c)
 	b.stranded = true
 	p.send(b, ReasonOverThreshold, why)
@@ -143,11 +148,13 @@ func (p *pass) overflow(c *candidatePod) {
 			": free capacity where the group is, or delete all of its pods")
 		return
 	}
+
 	if c.KeptAtHome != "" {
 		c.policy.recordWait(fmt.Sprintf("Pod %s does not overflow: %s", c.Name, c.KeptAtHome))
 		p.decide(c, Wait, nil, ReasonKeptAtHome, "no capacity at home, and "+c.KeptAtHome)
 		return
 	}
+
 	b := newBatch(c)
 	detail := trimSchedulerMessage(cond.Message)
 	b.stranded = true
@@ -158,10 +165,12 @@ func (p *pass) overflow(c *candidatePod) {
 			return
 		}
 	}
+
 	if n == nil { // without the elapsed time, because each new message is a new Event
 		p.refuse(b, "unschedulable at home: "+detail, message)
 		return
 	}
+
 	p.sendTo(b, n, ReasonNoRoomAtHome, fmt.Sprintf("unschedulable at home for %s: %s. %s",
 		p.in.Now.Sub(cond.LastTransitionTime.Time).Round(time.Second), detail, message))
 }
@@ -174,6 +183,7 @@ func (p *pass) overflowDue(c *candidatePod, cond *corev1.PodCondition) time.Time
 		if last := c.attempts[n-1].At; last.After(since) {
 			since = last
 		}
+
 		// Back off after each round in which every place was tried.
 		due = since.Add(c.policy.after << min(n/max(1, len(c.policy.places)), maxBackoffDoublings))
 		if c.Status.NominatedNodeName != "" { // its victims are terminating
@@ -187,6 +197,7 @@ func (p *pass) overflowDue(c *candidatePod, cond *corev1.PodCondition) time.Time
 	} else if p.in.Now.Before(due) && p.skipsWait(c) {
 		return time.Time{}
 	}
+
 	return due
 }
 
@@ -242,6 +253,7 @@ func (r *policyState) accountSent(c *candidatePod, peer string) {
 	if !c.countsIn(peer) {
 		r.chargePeer(peer, c.shape.requests, 1)
 	}
+
 	switch c.location {
 	case sentToPeer:
 		r.state.Peers[c.peer]--
@@ -254,6 +266,7 @@ func (r *policyState) accountSent(c *candidatePod, peer string) {
 	case gated:
 		r.state.Pending--
 	}
+
 	r.state.Peers[peer]++
 	c.location = sentToPeer
 	c.peer = peer

@@ -45,6 +45,7 @@ func ParseBurst(value string) []BurstAttempt {
 	if value == "" {
 		return nil
 	}
+
 	var out []BurstAttempt
 	for entry := range strings.SplitSeq(value, ",") {
 		place, when, _ := strings.Cut(strings.TrimSpace(entry), "=")
@@ -54,6 +55,7 @@ func ParseBurst(value string) []BurstAttempt {
 			out = append(out, BurstAttempt{Peer: peer, At: at, Pool: pool})
 		}
 	}
+
 	return out
 }
 

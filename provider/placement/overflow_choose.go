@@ -44,11 +44,13 @@ func (p *pass) choose(b *batch) (*node, string) {
 	if why, refused := r.refused[key]; refused && cacheable {
 		return nil, why
 	}
+
 	options := p.options(b)
 	lastChoice := ""
 	if len(options) == 0 && b.stranded {
 		options, lastChoice = p.lastChoices(b)
 	}
+
 	if len(options) == 0 {
 		message := p.explainRefusals(b)
 		if cacheable {
@@ -56,12 +58,14 @@ func (p *pass) choose(b *batch) (*node, string) {
 		}
 		return nil, message
 	}
+
 	options = withoutUnlessAll(options, func(o *place) bool { return p.wasTakenBack(c, o.node) })
 	options = withoutUnlessAll(options, func(o *place) bool { return p.isFailing(r, o.node) })
 	best, how := r.best(c, options)
 	if lastChoice != "" {
 		return best.node, fmt.Sprintf("No peer has capacity. Sent to %s, %s", best.node.place, lastChoice)
 	}
+
 	kind := "peer"
 	if slices.ContainsFunc(options, func(o *place) bool { return o.node.place != o.node.peer }) {
 		kind = "pool"
@@ -90,6 +94,7 @@ func (r *policyState) best(c *candidatePod, options []*place) (*place, string) {
 	case v1alpha1.BurstWeighted:
 		compare = func(a, b *place) int { return cmp.Compare(r.load(a)*r.weight(b), r.load(b)*r.weight(a)) }
 	}
+
 	first := slices.MinFunc(options, compare)
 	best := first
 	if terms := preferredTerms(c.Pod.Pod); terms != nil {
@@ -99,6 +104,7 @@ func (r *policyState) best(c *candidatePod, options []*place) (*place, string) {
 			}
 		}
 	}
+
 	switch cheapest := r.Burst.Choose == v1alpha1.BurstCheapest; {
 	case cheapest && best.node.price.label != "":
 		return best, fmt.Sprintf("cheapest (%s)", best.node.price.label)
@@ -109,6 +115,7 @@ func (r *policyState) best(c *candidatePod, options []*place) (*place, string) {
 	case cheapest:
 		return best, "first, since none has a price,"
 	}
+
 	return best, "first"
 }
 

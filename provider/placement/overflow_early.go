@@ -18,6 +18,7 @@ func (p *pass) decideBeforeAutoscaler(c *candidatePod) {
 		p.admit(c, ReasonRoomAtHome, "there is capacity at home")
 		return
 	}
+
 	why := "no node at home has capacity for " + p.snapshot.resources.formatRequests(c.shape.requests)
 	b := newBatch(c)
 	if n, message := p.choose(b); n == nil {
@@ -83,6 +84,7 @@ func (p *pass) expectsCapacity(c *candidatePod) bool {
 	if c.Status.NominatedNodeName != "" || p.snapshot.joining {
 		return true
 	}
+
 	if p.expected == nil {
 		p.expected = newFreeCapacity(p.snapshot)
 		for _, o := range p.pods {
@@ -91,6 +93,7 @@ func (p *pass) expectsCapacity(c *candidatePod) bool {
 			}
 		}
 	}
+
 	return p.expected.reserveAtHome(c.shape)
 }
 

@@ -81,12 +81,14 @@ func TestDecide_SkipsWait(t *testing.T) {
 	web := func(n int, options ...podOption) []Pod {
 		return replicas("web", n, append(options, unschedulableFor(0))...)
 	}
+
 	notReady := func(age time.Duration) []*corev1.Node {
 		n := localNode("new", "8")
 		n.CreationTimestamp = metav1.NewTime(noon().Add(-age))
 		n.Status.Conditions = nil
 		return append(slices.Clone(pool), n)
 	}
+
 	runPoolRows(t, map[string]poolRow{
 		"home is full":       {nodes: pool, burst: burst, pods: web(2), want: "2 Overflow cloud/a"},
 		"an existing policy": {nodes: pool, pods: web(1), next: defaultAfter},
@@ -112,6 +114,7 @@ func TestSimulation_HeadroomEnds(t *testing.T) {
 		s.run(time.Minute, nil)
 		other.replicas--
 		s.run(headroomWindows*defaultStabilization-time.Second, nil)
+
 		early := len(s.cameHome)
 		s.run(time.Hour, nil)
 		if home, _ := s.countPods(web); early > 0 || home != want || len(s.cameHome) != want {

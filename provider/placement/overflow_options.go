@@ -37,6 +37,7 @@ func newBatch(pods ...*candidatePod) *batch {
 		}
 		b.shares[i].requests.add(c.shape.requests, 1)
 	}
+
 	return b
 }
 
@@ -59,6 +60,7 @@ func (p *pass) exclusion(b *batch, n *node) string {
 			return "is not allowed by policy " + s.policy.key()
 		}
 	}
+
 	for _, c := range b.pods {
 		if why := p.snapshot.ineligibleReason(c.shape.podClass, n); why != "" {
 			return why
@@ -69,6 +71,7 @@ func (p *pass) exclusion(b *batch, n *node) string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -125,6 +128,7 @@ func (c *candidatePod) triedAmong(places []*place) func(*node) bool {
 	if c.location != sentToPeer {
 		return func(*node) bool { return false }
 	}
+
 	times := func(n *node) (count int) {
 		for _, a := range c.attempts {
 			if a.allows(n) {
@@ -133,6 +137,7 @@ func (c *candidatePod) triedAmong(places []*place) func(*node) bool {
 		}
 		return count
 	}
+
 	fewest := math.MaxInt
 	for _, o := range places {
 		fewest = min(fewest, times(o.node))
@@ -152,6 +157,7 @@ func (p *pass) explainRefusals(b *batch) string {
 	if slices.ContainsFunc(b.pods, (*candidatePod).hasClaims) {
 		return "No peer accepts it: " + claimsRefusal
 	}
+
 	var refusals []string
 	tried := c.triedAmong(allowed)
 	for _, o := range allowed[:min(len(allowed), maxPlacesInMessage)] {
@@ -164,11 +170,13 @@ func (p *pass) explainRefusals(b *batch) string {
 			refusals = append(refusals, p.insufficientReason(o.node, b))
 		}
 	}
+
 	excluded := p.exclusions(b)
 	message := joinRefusals(append(refusals, excluded...), len(allowed)+len(excluded))
 	if r.Excluded != "" {
 		message = strings.TrimPrefix(message+"; "+r.Excluded, "; ")
 	}
+
 	message = "No peer accepts it: " + cmp.Or(message, "the policy does not allow that place")
 	if n := len(c.attempts); n > 0 && c.location == sentToPeer {
 		message = fmt.Sprintf("It was sent to %s, but is not scheduled there yet. %s", c.attempts[n-1].placeName(), message)
@@ -190,6 +198,7 @@ func (p *pass) exclusions(b *batch) (out []string) {
 			out = append(out, o.node.place+" "+why)
 		}
 	}
+
 	if b.only == nil {
 		out = append(out, c.policy.missing...)
 	}

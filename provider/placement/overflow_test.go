@@ -191,11 +191,13 @@ func TestDecide_Overflow(t *testing.T) {
 				Now: noon(), Nodes: []*corev1.Node{localNode("own", "1"), virtualNode("west", "4"), virtualNode("east", "4")},
 				Policies: []Policy{newPolicy(row.burst, "west", "east")}, Pods: row.pods,
 			}
+
 			// Keep pods from coming home in this test.
 			in.Policies[0].Burst.ComeHome.When = v1alpha1.ComeHomeOnRequest
 			if row.change != nil {
 				row.change(&in)
 			}
+
 			out := Decide(in)
 			if diff := cmp.Diff(row.want, formatDecisions(out.Decisions)); diff != "" {
 				t.Errorf("decisions (-want +got):\n%s", diff)
@@ -334,9 +336,11 @@ func TestDecide_WeightsAreProportions(t *testing.T) {
 	for i, weight := range []int32{1, 3, 2} {
 		in.Policies[0].Peers[i].Weight = weight
 	}
+
 	for i := range 18 {
 		in.Pods = append(in.Pods, newPod(fmt.Sprintf("web-%d", i), unschedulableFor(10*time.Second)))
 	}
+
 	// south fits two of its six pods. The rest are split 1:3.
 	if diff := cmp.Diff(map[string]int{"west": 4, "east": 12, "south": 2}, Decide(in).Policies[0].Peers); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -349,6 +353,7 @@ func TestDecide_TruncatesPeerList(t *testing.T) {
 		Pods: []Pod{newPod("web-1", unschedulableFor(10*time.Second)),
 			newPod("web-2", unschedulableFor(10*time.Second), func(p *Pod) { p.Policy = 1 })},
 	})
+
 	want := "Wait web-1: NoPeerHasRoom: " + stillUnschedulable +
 		"No peer accepts it: a has no virtual node; b has no virtual node; c has no virtual node; and 2 others\n" +
 		"Wait web-2: NoPeerHasRoom: " + stillUnschedulable + "This cluster borrows from no peer that the policy allows\n"
@@ -368,11 +373,13 @@ func TestDecide_States(t *testing.T) {
 			newPod("web-7"), newPod("web-8", on("gone")),
 		},
 	})
+
 	want := []State{{
 		Home: 1, Peers: map[string]int{"west": 3}, Pending: 3, Stalled: 2,
 		Waiting: "2 pods wait. No peer accepts it: west has no capacity for cpu 1 (cpu 0 free)",
 		Held:    "there is no capacity at home: web-4 was recently unschedulable at home",
 	}}
+
 	if diff := cmp.Diff(want, out.Policies); diff != "" {
 		t.Errorf("states (-want +got):\n%s", diff)
 	}
@@ -383,13 +390,16 @@ func TestBurstAnnotation_RoundTrip(t *testing.T) {
 	if want := "west=2026-03-01T12:00:00Z,east/gpu=2026-03-01T12:01:00Z"; value != want {
 		t.Fatalf("wrote %q, want %q", value, want)
 	}
+
 	want := []BurstAttempt{{Peer: "west", At: noon()}, {Peer: "east", Pool: "gpu", At: noon().Add(time.Minute)}}
 	if diff := cmp.Diff(want, ParseBurst("nonsense, =,"+value)); diff != "" {
 		t.Errorf("read (-want +got):\n%s", diff)
 	}
+
 	for range 200 {
 		value = AppendBurst(value, "west", metav1.NewTime(noon()).Time)
 	}
+
 	if got := len(ParseBurst(value)); got != maxAttempts {
 		t.Errorf("%d entries are kept, want %d", got, maxAttempts)
 	}

@@ -61,6 +61,7 @@ func (s *simulation) provide(pool *simulatedPool) {
 		}
 		s.remove(p)
 	}
+
 	maps.DeleteFunc(pool.twins, func(p *Pod, _ int) bool { return !slices.Contains(s.pods, p) })
 	maps.DeleteFunc(pool.waiting, func(p *Pod, _ time.Time) bool { return !slices.Contains(s.pods, p) })
 	for _, p := range s.pods {
@@ -68,10 +69,12 @@ func (s *simulation) provide(pool *simulatedPool) {
 			s.scheduleTwin(pool, p)
 		}
 	}
+
 	if pool.upTo > 0 {
 		pool.autoscale(s.now)
 		s.reportScaleUp(pool)
 	}
+
 	if s.now.Unix()%int64(pool.lag) == 0 {
 		if n := pool.publish(s.now); n.Annotations[v1alpha1.AnnotationCapacity] != pool.node.Annotations[v1alpha1.AnnotationCapacity] {
 			*pool.node = *n
@@ -88,6 +91,7 @@ func (s *simulation) reportScaleUp(pool *simulatedPool) {
 		if _, waiting := pool.waiting[p]; !waiting || pool.silent || (pool.ready.IsZero() && pool.hosts < pool.stock) {
 			continue
 		}
+
 		message := string(autoscaler.ScaleUpRefused)
 		if !pool.ready.IsZero() {
 			message = string(autoscaler.ScaleUpTriggered)
@@ -113,6 +117,7 @@ func (s *simulation) scheduleTwin(pool *simulatedPool, p *Pod) {
 	if cpuOf(p) > simulatedNodeCPU {
 		s.t.Fatalf("%s is bound to %s, whose nodes are too small", p.Name, pool.node.Name)
 	}
+
 	if free := pool.free(); len(free) > 0 && slices.Max(free) >= cpuOf(p) {
 		pool.twins[p] = slices.Index(free, slices.Max(free))
 		delete(pool.waiting, p)
@@ -140,6 +145,7 @@ func (pool *simulatedPool) autoscale(now time.Time) {
 		pool.ready = time.Time{}
 		pool.joined = now
 	}
+
 	for p, since := range pool.waiting {
 		if !pool.triggered[p] && now.Sub(later(since, pool.joined)) >= simulatedStartsWithin {
 			pool.triggered[p] = true
@@ -158,9 +164,11 @@ func (pool *simulatedPool) publish(now time.Time) *corev1.Node {
 			c.ExhaustedUntil = &metav1.Time{Time: pool.exhaustedUntil}
 		}
 	}
+
 	if c.CanGrow() {
 		return poolNode(pool.peer, pool.name, fmt.Sprint(pool.upTo), pool.order, c)
 	}
+
 	c.ScheduledPods = int32(len(pool.twins))
 	offer = cmp.Or(pool.upTo, offer)
 	for _, free := range slices.Backward(slices.Sorted(slices.Values(pool.free()))) {
@@ -184,28 +192,34 @@ func TestSimulation_Pools(t *testing.T) {
 			burst := v1alpha1.Burst{After: durationOf(time.Duration(rng.IntN(2)) * defaultAfter)}
 			s.nodes = s.nodes[:2]
 			s.policies = []Policy{newPolicy(burst, "cloud", "west")}
+
 			silent := rng.IntN(3) == 0
 			within := 6 * time.Minute
 			if silent {
 				within = 20 * time.Minute
 			}
+
 			for i, name := range []string{"spot", "demand"} {
 				s.addPool(&simulatedPool{peer: "cloud", name: name, order: i, upTo: 8 + rng.Int64N(30), stock: rng.IntN(8), silent: silent,
 					boot: time.Duration(10+rng.IntN(70)) * time.Second, lag: 1 + rng.IntN(3)})
 			}
+
 			s.addPool(&simulatedPool{peer: "west", name: "fixed", hosts: 24, lag: 1 + rng.IntN(3)})
 			s.run(10*time.Second, nil)
 			s.sets = append(append(s.sets, huge), sets...)
 			s.run(within, nil)
+
 			for _, set := range sets {
 				if s.ready(set) != set.replicas {
 					t.Errorf("%d of %d pods of %s are Ready", s.ready(set), set.replicas, set.name)
 				}
 			}
+
 			s.run(20*time.Minute, nil)
 			if limit := 2 * (sets[0].replicas + sets[1].replicas); s.takenBack > limit || len(s.cameHome) > 0 {
 				t.Errorf("%d pods were taken back and %d moved, want at most %d and 0", s.takenBack, len(s.cameHome), limit)
 			}
+
 			other.replicas = 0
 			s.run(defaultStabilization+3*time.Minute, nil)
 			for _, set := range append(sets, huge) {
@@ -213,12 +227,14 @@ func TestSimulation_Pools(t *testing.T) {
 					t.Errorf("%d of %d pods of %s are at home", home, set.replicas, set.name)
 				}
 			}
+
 			if n := s.pools[0].hosts + s.pools[1].hosts; n > 0 {
 				t.Errorf("the growing pools still have %d nodes", n)
 			}
 			takenBack += s.takenBack
 		})
 	}
+
 	if takenBack == 0 {
 		t.Error("no pod was taken back: nothing is tested")
 	}
@@ -230,11 +246,13 @@ func TestSimulation_TakeBackBacksOff(t *testing.T) {
 	s.nodes = s.nodes[:2]
 	s.policies = []Policy{newPolicy(v1alpha1.Burst{}, "cloud")}
 	s.rejectHome = true
+
 	for i, name := range []string{"a", "b"} {
 		pool := &simulatedPool{peer: "cloud", name: name, lag: 1 << 40} // without nodes, and never corrects its offer
 		s.addPool(pool)
 		*pool.node = *poolNode("cloud", name, "8", i, withFree(2, "4"))
 	}
+
 	s.run(6*time.Hour, nil)
 	if n := s.takenBack + len(s.cameHome); n < 4 || n > 30 {
 		t.Errorf("%d attempts in 6 hours, want 4 to 30", n)

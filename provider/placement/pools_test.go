@@ -24,9 +24,11 @@ func poolNode(peer, pool, cpu string, order int, capacity v1alpha1.PoolCapacity,
 	n.Labels = nodepool.SizeLabels(capacity.LargestNode)
 	n.Labels[v1alpha1.LabelPeer] = peer
 	n.Labels[v1alpha1.LabelPool] = pool
+
 	for pair := range slices.Chunk(labels, 2) {
 		n.Labels[pair[0]] = pair[1]
 	}
+
 	n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: v1alpha1.TaintPool, Value: pool, Effect: corev1.TaintEffectNoSchedule})
 	n.Annotations = map[string]string{v1alpha1.AnnotationCapacity: (&nodepool.Info{PoolCapacity: capacity, Order: order}).Encode()}
 	return n
@@ -100,11 +102,13 @@ func steered(peersOnly bool) podOption {
 		p.Movable = false
 		p.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists},
 			{Key: v1alpha1.TaintPool, Operator: corev1.TolerationOpExists}}
+
 		terms := []corev1.NodeSelectorTerm{{MatchExpressions: nodepool.SizeRequirements(p.Requests)}}
 		if !peersOnly {
 			terms = append(terms, corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{
 				{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist}}})
 		}
+
 		p.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
 			RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: terms}}}
 	}
@@ -140,6 +144,7 @@ func runPoolRows(t *testing.T, rows map[string]poolRow) {
 			if slices.ContainsFunc(row.nodes, func(n *corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] == "west" }) {
 				policy.Peers = append(policy.Peers, Peer{Name: "west", Weight: 1})
 			}
+
 			out := Decide(Input{Now: noon(), Nodes: append([]*corev1.Node{localNode("own", "0"+row.home)}, row.nodes...),
 				Pods: row.pods, Policies: []Policy{policy}, History: row.history})
 			all := formatDecisions(out.Decisions)
@@ -164,6 +169,7 @@ func countRuns(decisions []Decision) string {
 			n = 0
 		}
 	}
+
 	return strings.Join(runs, ", ")
 }
 
@@ -179,6 +185,7 @@ func TestDecide_ChoosesPool(t *testing.T) {
 			PreferredDuringSchedulingIgnoredDuringExecution: []corev1.PreferredSchedulingTerm{{Weight: 1, Preference: corev1.NodeSelectorTerm{
 				MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "capacity", Operator: corev1.NodeSelectorOpExists}}}}}}}
 	}
+
 	withWest := append(slices.Clone(nodes), virtualNode("west", "9"))
 	runPoolRows(t, map[string]poolRow{
 		"in the order of borrow.pools, then the next peer": {nodes: withWest, pods: replicas("web", 5, pending),

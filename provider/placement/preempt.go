@@ -49,6 +49,7 @@ func (p *pass) fitsByPreemption(c *candidatePod, n *node) bool {
 	if free.firstInsufficient(c.shape.requests) < 0 {
 		return p.victimFor(c, n) != nil
 	}
+
 	for _, o := range n.lowerPods(c) {
 		if !pinnedToNode(o.Pod.Pod) {
 			free.add(o.shape.requests, 1)
@@ -57,6 +58,7 @@ func (p *pass) fitsByPreemption(c *candidatePod, n *node) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -68,6 +70,7 @@ func (p *pass) victimFor(c *candidatePod, n *node) *candidatePod {
 		len(c.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution) > 0) {
 		return nil
 	}
+
 	for _, o := range slices.Backward(n.lowerPods(c)) {
 		_, tried := p.preempted[o.UID] // a PodDisruptionBudget may have refused this pod's eviction
 		if !tried && !o.leaving && !o.isTerminating() && !pinnedToNode(o.Pod.Pod) && o.Status.StartTime != nil && o.pendingTwin() == nil &&
@@ -93,6 +96,7 @@ func nodeRequirementsKey(pod *corev1.Pod) string {
 			}
 		}
 	}
+
 	return key
 }
 
@@ -132,6 +136,7 @@ func (p *pass) preempt() {
 	if p.takeBackPaused {
 		return
 	}
+
 	for _, n := range p.snapshot.virtual {
 		freeing := -1 // how many victims are terminating, and not yet counted for a pod
 		for _, c := range n.pods {
@@ -141,6 +146,7 @@ func (p *pass) preempt() {
 			if freeing < 0 {
 				freeing = countFunc(n.lowerPods(c), (*candidatePod).isTerminating)
 			}
+
 			retry := p.preempted[c.UID].Last.Add(preemptionTimeout)
 			if freeing > 0 || p.in.Now.Before(retry) {
 				freeing = max(0, freeing-1)

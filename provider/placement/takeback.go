@@ -139,6 +139,7 @@ func (p *pass) loadTakeBacks() {
 		if c.location != atPeer || (c.pendingTwin() == nil && !c.isTakenBack()) {
 			continue
 		}
+
 		key := takeBackKey(c, c.node)
 		if last, found := p.in.History.TakenBack[key]; found {
 			p.takenBack[key] = last // the backoff lasts as long as twins are pending there
@@ -148,6 +149,7 @@ func (p *pass) loadTakeBacks() {
 		if c.pendingTwin() == nil {
 			continue
 		}
+
 		if due := takeBackDue(c, 0, false); p.in.Now.Before(due) {
 			p.requeueAt(due)
 		} else {
@@ -157,6 +159,7 @@ func (p *pass) loadTakeBacks() {
 			}
 		}
 	}
+
 	for key, last := range p.in.History.TakenBack {
 		if p.in.Now.Sub(last.Last) < 2*failingPeerBackoff<<last.Failed {
 			p.takenBack[key] = last
@@ -197,23 +200,28 @@ func (p *pass) takeBack(homeless []*candidatePod) {
 	if len(due) == 0 {
 		return
 	}
+
 	var resume time.Time
 	for _, last := range p.takenBack {
 		resume = later(resume, last.Last.Add(takeBackInterval))
 	}
+
 	p.takeBackPaused = p.in.Now.Before(resume)
 	if p.takeBackPaused {
 		p.requeueAt(resume)
 		return
 	}
+
 	for _, c := range homeless {
 		if c.location == unscheduled && c.group == nil && (c.policy != nil || c.Steered) {
 			p.reserveInPeer([]*candidatePod{c}, nil, false)
 		}
 	}
+
 	for _, pods := range marked {
 		p.reserveReplacements(pods, false)
 	}
+
 	for _, pods := range due {
 		if to := p.reserveReplacements(pods, !p.isDue(pods, false)); to != "" {
 			p.decideTakeBack(pods, to+" has capacity")
@@ -228,6 +236,7 @@ func (p *pass) takeBackCandidates() (marked, due [][]*candidatePod) {
 		if (c.group == nil && (c.isTerminating() || (!c.isTakenBack() && !c.canTakeBack()))) || (c.group != nil && c != c.group.members[0]) {
 			continue
 		}
+
 		pods := []*candidatePod{c}
 		if c.group != nil {
 			pods = c.group.members
@@ -237,6 +246,7 @@ func (p *pass) takeBackCandidates() (marked, due [][]*candidatePod) {
 		}) {
 			continue
 		}
+
 		if slices.ContainsFunc(pods, (*candidatePod).isTakenBack) {
 			marked = append(marked, pods)
 			p.decideTakeBack(pods, "its group is being taken back")
@@ -244,6 +254,7 @@ func (p *pass) takeBackCandidates() (marked, due [][]*candidatePod) {
 			due = append(due, pods)
 		}
 	}
+
 	return marked, due
 }
 
@@ -261,6 +272,7 @@ func (p *pass) isDue(pods []*candidatePod, toExisting bool) bool {
 		}
 		due = later(due, later(takeBackDue(c, p.repeats(c), toExisting), ready.LastTransitionTime.Add(takeBackTimeout)))
 	}
+
 	p.requeueAt(due)
 	return !due.IsZero() && !p.in.Now.Before(due)
 }
@@ -270,11 +282,13 @@ func (p *pass) decideTakeBack(pods []*candidatePod, why string) {
 		if c.location != atPeer || c.isTakenBack() {
 			continue
 		}
+
 		problem := pendingProblem(c.pendingTwin().Reason)
 		c.leaving = true
 		if c.scaleUp() == autoscaler.ScaleUpRefused {
 			problem = "cannot add a node for it"
 		}
+
 		key := takeBackKey(c, c.node)
 		repeats := p.repeats(c)
 		p.takenNow[key] = Return{Last: p.in.Now, Failed: max(repeats, p.takenNow[key].Failed)}
@@ -293,6 +307,7 @@ func (p *pass) reserveReplacements(pods []*candidatePod, onlyExisting bool) stri
 		}
 		replacements = append(replacements, p.replacement(c))
 	}
+
 	largestFirst(replacements)
 	chargeSource := func(times int64) { // pods that leave do not count against the limits of their peer
 		for _, c := range pods {
@@ -301,6 +316,7 @@ func (p *pass) reserveReplacements(pods []*candidatePod, onlyExisting bool) stri
 			}
 		}
 	}
+
 	chargeSource(-1)
 	if !slices.ContainsFunc(pods, func(c *candidatePod) bool { return c.PeersOnly || !p.hasPartnerAtHome(c) }) &&
 		p.reserveAllAtHome(replacements) {
@@ -309,6 +325,7 @@ func (p *pass) reserveReplacements(pods []*candidatePod, onlyExisting bool) stri
 	if n := p.reserveInPeer(replacements, from, onlyExisting); n != nil {
 		return n.place
 	}
+
 	chargeSource(1)
 	return ""
 }
@@ -327,9 +344,11 @@ func (p *pass) reserveAllAtHome(pods []*candidatePod) bool {
 	if slices.ContainsFunc(shares, func(s share) bool { return s.overThreshold() >= 0 }) || !p.capacity.fitAllAtHome(pods) {
 		return false
 	}
+
 	for _, c := range pods {
 		p.capacity.reserveAtHome(c.shape)
 	}
+
 	for _, s := range shares {
 		s.policy.homeUsage.add(s.requests, 1)
 	}
@@ -343,16 +362,19 @@ func (p *pass) reserveInPeer(pods []*candidatePod, from *candidatePod, onlyExist
 	if slices.ContainsFunc(pods, func(o *candidatePod) bool { return o.KeptAtHome != "" }) {
 		return nil
 	}
+
 	skip := func(n *node) bool {
 		return (from != nil && (n == from.node || p.hasFailed(from, n))) || (onlyExisting && !n.hasExistingNode(c.shape))
 	}
 	if c.policy == nil {
 		return p.virtualNodeFor(c, func(n *node) bool { return !skip(n) })
 	}
+
 	options := slices.DeleteFunc(p.options(newBatch(pods...)), func(o *place) bool { return skip(o.node) })
 	if len(options) == 0 {
 		return nil
 	}
+
 	to, _ := c.policy.best(c, options)
 	for _, o := range pods {
 		p.reserve(to.node, o.shape)

@@ -40,6 +40,7 @@ func TestDecide_StuckInPeer(t *testing.T) {
 				LastTransitionTime: metav1.NewTime(noon().Add(-ago))}}
 		})
 	}
+
 	for name, row := range map[string]struct {
 		pod  Pod
 		want string

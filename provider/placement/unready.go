@@ -26,6 +26,7 @@ func WhyNotReady(pod *corev1.Pod) string {
 	if pod.DeletionTimestamp != nil || Ready(pod) {
 		return ""
 	}
+
 	for _, c := range pod.Status.Conditions {
 		unscheduled := c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonUnschedulable
 		if c.Status == corev1.ConditionFalse && (unscheduled || c.Type == v1alpha1.PodConditionOffloaded) {
@@ -35,6 +36,7 @@ func WhyNotReady(pod *corev1.Pod) string {
 			return formatReason(c.Reason, c.Message)
 		}
 	}
+
 	for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		waiting := status.State.Waiting
 		terminated := status.LastTerminationState.Terminated
@@ -48,6 +50,7 @@ func WhyNotReady(pod *corev1.Pod) string {
 			return fmt.Sprintf("container %s is running but not ready", status.Name)
 		}
 	}
+
 	return ""
 }
 
@@ -71,13 +74,16 @@ func WhyWorkloadNotReady(w Workload, place string, now time.Time) string {
 			first = m.Pod
 		}
 	}
+
 	if first == nil {
 		return ""
 	}
+
 	why := first.Status.Message
 	if why == "" {
 		why = WhyNotReady(first)
 	}
+
 	why = cmp.Or(why, "no reason is reported yet")
 	return fmt.Sprintf("pod %s is not Ready: %s", first.Name, why)
 }

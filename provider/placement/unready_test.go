@@ -16,6 +16,7 @@ func TestWhyNotReady(t *testing.T) {
 			{Name: "app", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason, Message: message}}},
 		}}
 	}
+
 	falseCondition := func(kind corev1.PodConditionType, reason, message string) corev1.PodStatus {
 		return corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: kind, Status: corev1.ConditionFalse,
 			Reason: reason, Message: message}}}

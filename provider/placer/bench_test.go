@@ -22,6 +22,7 @@ func BenchmarkPass(b *testing.B) {
 			Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m")}}}}
 		pods = append(pods, pod)
 	}
+
 	w := newBurstFixture(b, nil, pods...)
 	for i := range 500 {
 		var members []placement.Member
@@ -30,14 +31,17 @@ func BenchmarkPass(b *testing.B) {
 		}
 		w.caches.workloads[fmt.Sprintf("web-%d", i)] = placement.Workload{Replicas: 20, Members: members}
 	}
+
 	for _, n := range w.caches.nodes {
 		n.Status.Allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("100000")}
 	}
+
 	b.Run("all", func(b *testing.B) {
 		for b.Loop() {
 			w.reconcile(b.Context())
 		}
 	})
+
 	w.decide = placement.Decide
 	b.Run("with Decide", func(b *testing.B) {
 		w.mover.refuse = nil

@@ -27,9 +27,11 @@ func (b *burstController) bind(ctx context.Context, d placement.Decision) (*core
 			return nil, fmt.Errorf("select node %s for PVC %s: %w", d.Node, pvc.Name, err)
 		}
 	}
+
 	if len(d.Unbound) > 0 {
 		return nil, nil
 	}
+
 	err := b.cfg.Client.CoreV1().Pods(d.Pod.Namespace).Bind(ctx, &corev1.Binding{
 		ObjectMeta: metav1.ObjectMeta{Namespace: d.Pod.Namespace, Name: d.Pod.Name, UID: d.Pod.UID, ResourceVersion: d.Pod.ResourceVersion},
 		Target:     corev1.ObjectReference{Kind: "Node", Name: d.Node},
@@ -37,6 +39,7 @@ func (b *burstController) bind(ctx context.Context, d placement.Decision) (*core
 	if err != nil {
 		return nil, fmt.Errorf("bind to node %s: %w", d.Node, err)
 	}
+
 	bound := *d.Pod
 	bound.Spec.NodeName = d.Node
 	return &bound, nil

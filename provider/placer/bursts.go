@@ -86,6 +86,7 @@ func newBurstController(cfg Config, policies func(namespace string) client.Polic
 func (b *burstController) run(ctx context.Context) {
 	defer b.cfg.Policies.Notify(func(string) { b.changed.notify() })()
 	defer scraped.Add(b.collectMetrics)()
+
 	b.changed.notify()
 	var next time.Time
 	for b.waitForChange(ctx, next) && b.sleep(ctx, b.pause) {
@@ -107,6 +108,7 @@ func (b *burstController) waitForChange(ctx context.Context, until time.Time) bo
 		defer timer.Stop()
 		due = timer.C()
 	}
+
 	select {
 	case <-ctx.Done():
 		return false
@@ -120,8 +122,10 @@ func (b *burstController) sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil
 	}
+
 	timer := b.cfg.Clock.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-ctx.Done():
 		return false
@@ -196,21 +200,25 @@ func (b *burstController) prune(pods []*corev1.Pod, now time.Time) {
 	for _, pod := range pods {
 		byUID[pod.UID] = pod
 	}
+
 	for uid, e := range b.expectations {
 		if pod := byUID[uid]; pod == nil || pod.ResourceVersion != e.resourceVersion || !now.Before(e.expires) {
 			delete(b.expectations, uid)
 		}
 	}
+
 	for uid := range b.requests {
 		if byUID[uid] == nil {
 			delete(b.requests, uid)
 		}
 	}
+
 	for uid, at := range b.retryAt {
 		if byUID[uid] == nil || !now.Before(at) {
 			delete(b.retryAt, uid)
 		}
 	}
+
 	for uid := range b.waitEvents {
 		if pod := byUID[uid]; pod == nil || pod.Spec.NodeName != "" {
 			delete(b.waitEvents, uid)
@@ -235,6 +243,7 @@ func (b *burstController) updateStatuses(ctx context.Context, g *burstInput, sta
 	b.statuses.retain(g.policies, g.others)
 	stalled := make(map[string]int, len(states))
 	defer b.stalled.Store(&stalled)
+
 	for i, p := range g.policies {
 		if i >= len(states) {
 			break
@@ -244,6 +253,7 @@ func (b *burstController) updateStatuses(ctx context.Context, g *burstInput, sta
 		b.handleStatusError(p.Namespace, p.Name, err, w)
 		w.at(requeueAt)
 	}
+
 	for _, p := range g.others {
 		b.handleStatusError(p.Namespace, p.Name, b.statuses.clear(ctx, p), w)
 	}

@@ -61,6 +61,7 @@ func (b *burstController) sortDecisions(decisions []placement.Decision, w *reque
 		if b.shouldSkip(d.Pod, w) {
 			continue
 		}
+
 		d.Message = capitalize(d.Message)
 		switch d.Action {
 		case placement.Overflow, placement.Admit, placement.Bind, placement.Follow, placement.Replace, placement.Preempt:
@@ -75,6 +76,7 @@ func (b *burstController) sortDecisions(decisions []placement.Decision, w *reque
 			returns = append(returns, d)
 		}
 	}
+
 	return writes, returns
 }
 
@@ -108,10 +110,12 @@ func (b *burstController) reportWait(d placement.Decision, w *requeue) {
 		w.at(due)
 		return
 	}
+
 	next := waitEvent{message: d.Message, at: w.now}
 	if reported {
 		next.delay = min(max(2*last.delay, minWaitEventDelay), maxWaitEventDelay)
 	}
+
 	b.waitEvents[d.Pod.UID] = next
 	decisionsTotal.WithLabelValues("wait", "").Inc()
 	kind := corev1.EventTypeWarning
@@ -127,14 +131,17 @@ func (g *burstInput) interleave(decisions []placement.Decision) []podWrite {
 	if len(decisions) == 0 {
 		return nil
 	}
+
 	pods := make(map[types.UID]*placement.Pod, len(g.input.Pods))
 	for i := range g.input.Pods {
 		pods[g.input.Pods[i].UID] = &g.input.Pods[i]
 	}
+
 	type queue struct {
 		namespace string
 		policy    int
 	}
+
 	turns := map[queue]int{}
 	writes := make([]podWrite, len(decisions))
 	for i, d := range decisions {
@@ -146,6 +153,7 @@ func (g *burstInput) interleave(decisions []placement.Decision) []podWrite {
 			writes[i].group = types.NamespacedName{Namespace: pod.Namespace, Name: pod.Group}
 		}
 	}
+
 	slices.SortStableFunc(writes, func(a, b podWrite) int { return cmp.Compare(a.turn, b.turn) })
 	return writes
 }
@@ -165,6 +173,7 @@ func (b *burstController) writeAll(ctx context.Context, writes []podWrite, budge
 			<-slots
 			continue
 		}
+
 		started = append(started, write)
 		begun[write.group] = write.group.Name != ""
 		wg.Go(func() {
@@ -172,6 +181,7 @@ func (b *burstController) writeAll(ctx context.Context, writes []podWrite, budge
 			<-slots
 		})
 	}
+
 	wg.Wait()
 	for _, write := range started {
 		switch {
@@ -182,6 +192,7 @@ func (b *burstController) writeAll(ctx context.Context, writes []podWrite, budge
 			b.report(write.Decision)
 		}
 	}
+
 	return len(started) == len(writes)
 }
 
@@ -204,17 +215,20 @@ func (b *burstController) write(ctx context.Context, d placement.Decision, now t
 	default:
 		change = overflowPatch(d, now)
 	}
+
 	change.Metadata.UID = d.Pod.UID
 	change.Metadata.ResourceVersion = d.Pod.ResourceVersion
 	body, err := json.Marshal(change)
 	if err != nil {
 		return nil, err
 	}
+
 	pod, err := b.cfg.Client.CoreV1().Pods(d.Pod.Namespace).Patch(ctx, d.Pod.Name, types.MergePatchType, body,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	if err != nil {
 		return nil, err
 	}
+
 	trimPod(pod)
 	return pod, nil
 }

@@ -87,12 +87,14 @@ func TestPatches(t *testing.T) {
 			if diff := cmp.Diff(row.annotations, patch.Metadata.Annotations); diff != "" {
 				t.Errorf("annotations (-want +got):\n%s", diff)
 			}
+
 			for field, want := range map[string]string{"tolerations": row.tolerations, "nodeSelector": row.selector,
 				"schedulingGates": row.gates} {
 				if got := specField(t, patch, field); got != want {
 					t.Errorf("%s:\n%s, want\n%s", field, got, want)
 				}
 			}
+
 			if got := specField(t, admitPatch(placement.Decision{Pod: row.pod, Message: "there is capacity"}),
 				"schedulingGates"); got != row.gatesWhenAdmitted {
 				t.Errorf("admitted, its gates are %s, want %s", got, row.gatesWhenAdmitted)

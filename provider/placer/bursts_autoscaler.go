@@ -38,10 +38,12 @@ func (r *scaleUpRefusals) poll(ctx context.Context, cfg Config, g *burstInput, w
 			namespaces.Insert(pod.Namespace)
 		}
 	}
+
 	if len(waiting) == 0 {
 		r.pods = nil
 		return
 	}
+
 	if w.now.Sub(r.at) >= autoscalerPollInterval {
 		r.at = w.now
 		r.pods = sets.New[types.UID]()
@@ -49,6 +51,7 @@ func (r *scaleUpRefusals) poll(ctx context.Context, cfg Config, g *burstInput, w
 			r.listEvents(ctx, cfg, namespace)
 		}
 	}
+
 	for _, i := range waiting {
 		g.input.Pods[i].ScaleUpRefused = r.pods.Has(g.input.Pods[i].UID)
 	}
@@ -65,6 +68,7 @@ func (r *scaleUpRefusals) listEvents(ctx context.Context, cfg Config, namespace 
 		}
 		return
 	}
+
 	for i := range events.Items {
 		if e := &events.Items[i]; e.Reason == notTriggerScaleUp {
 			r.pods.Insert(e.InvolvedObject.UID)

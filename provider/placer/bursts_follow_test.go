@@ -34,9 +34,11 @@ func followVolumes() *volumes.Snapshot {
 		case "aborted":
 			pv.Annotations = nil
 		}
+
 		s.PVCs = append(s.PVCs, pvc)
 		s.PVs = append(s.PVs, pv)
 	}
+
 	return s
 }
 
@@ -50,6 +52,7 @@ func followOutcome(t *testing.T, set policy.Set, pvc string, changes ...func(*co
 		p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: pvc}}}}
 	}}, changes...)...)
+
 	w := newBurstFixture(t, nil, pod)
 	evicted := false
 	w.decide = placement.Decide
@@ -59,10 +62,12 @@ func followOutcome(t *testing.T, set policy.Set, pvc string, changes ...func(*co
 		return true, nil, nil
 	})
 	w.reconcile(t.Context())
+
 	got, err := w.client.CoreV1().Pods("shop").Get(t.Context(), pod.Name, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var parts []string
 	for part, applies := range map[string]bool{
 		"evicted": evicted, "gated": placement.Gated(got), "patched": len(w.patches()) > 0,
@@ -73,6 +78,7 @@ func followOutcome(t *testing.T, set policy.Set, pvc string, changes ...func(*co
 			parts = append(parts, part)
 		}
 	}
+
 	slices.Sort(parts)
 	for _, event := range w.drainEvents() {
 		parts = append(parts, strings.Join(strings.Fields(event)[:2], "/"))

@@ -43,6 +43,7 @@ func (b *burstController) groupByWorkload(g *burstInput, decisions []placement.D
 		if !ok {
 			continue // the controller was deleted
 		}
+
 		key := workload.Namespace + "/" + workload.Kind + "/" + workload.Name
 		h := byName[key]
 		if h == nil {
@@ -56,9 +57,11 @@ func (b *burstController) groupByWorkload(g *burstInput, decisions []placement.D
 			byName[key] = h
 			out = append(out, h)
 		}
+
 		h.decisions[d.Pod.UID] = d
 		h.desired.Only = append(h.desired.Only, d.Pod.UID)
 	}
+
 	return out
 }
 
@@ -68,6 +71,7 @@ func (g *burstInput) maxConcurrentByPod(decisions []placement.Decision) map[type
 	for _, d := range decisions {
 		limits[d.Pod.UID] = defaultMaxConcurrent
 	}
+
 	for _, p := range g.input.Pods {
 		if _, returning := limits[p.UID]; !returning || p.Policy < 0 {
 			continue
@@ -76,6 +80,7 @@ func (g *burstInput) maxConcurrentByPod(decisions []placement.Decision) map[type
 			limits[p.UID] = max(1, int(*n))
 		}
 	}
+
 	return limits
 }
 
@@ -100,6 +105,7 @@ func (b *burstController) move(ctx context.Context, m placement.Move, d placemen
 		moving.Why = d.Message
 		m.Moving = &moving
 	}
+
 	refused, err := b.mover.Move(ctx, m)
 	recordMove(m.Kind, causeComeHome, refused, err)
 	switch {

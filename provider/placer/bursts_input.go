@@ -47,6 +47,7 @@ func (b *burstController) collectInput(pods []*corev1.Pod, now time.Time) *burst
 			virtual = append(virtual, n)
 		}
 	}
+
 	places := peerPlaces(nodes)
 	sets := b.cfg.Policies.Governed()
 	for _, namespace := range slices.Sorted(maps.Keys(sets)) {
@@ -57,6 +58,7 @@ func (b *burstController) collectInput(pods []*corev1.Pod, now time.Time) *burst
 			restrictToNodes(&g.input.Policies[len(g.policies)-1], set, virtual)
 		}
 	}
+
 	for _, pod := range pods {
 		if podstatus.IsTerminal(pod) {
 			continue
@@ -67,6 +69,7 @@ func (b *burstController) collectInput(pods []*corev1.Pod, now time.Time) *burst
 		}
 		b.addPod(g, pod, set)
 	}
+
 	b.groups.assign(&g.input)
 	return g
 }
@@ -95,6 +98,7 @@ func (g *burstInput) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen 
 	if closed != "" {
 		chosen = nil
 	}
+
 	for _, c := range chosen {
 		peer := placement.Peer{Name: c.Peer, Weight: 1}
 		if c.Choice != nil {
@@ -106,6 +110,7 @@ func (g *burstInput) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen 
 		}
 		out.Peers = append(out.Peers, peer)
 	}
+
 	g.index[types.NamespacedName{Namespace: p.Namespace, Name: p.Name}] = len(g.policies)
 	g.policies = append(g.policies, p)
 	g.closed = append(g.closed, closed)
@@ -124,6 +129,7 @@ func restrictToNodes(p *placement.Policy, set policy.Set, virtual []*corev1.Node
 			partly[peer] = true
 		}
 	}
+
 	for i := range p.Peers {
 		if peer := &p.Peers[i]; partly[peer.Name] {
 			peer.Nodes = slices.Sorted(slices.Values(allowed[peer.Name]))
@@ -145,12 +151,14 @@ func (b *burstController) addPod(g *burstInput, pod *corev1.Pod, set policy.Set)
 		g.input.Pods = append(g.input.Pods, out)
 		return
 	}
+
 	if p := set.For(pod.Labels); p != nil && !isPinnedToNode(pod) {
 		if i, ok := g.index[types.NamespacedName{Namespace: p.Namespace, Name: p.Name}]; ok {
 			out.Policy = i
 			out.KeptAtHome = set.KeptAtHome(&pod.Spec)
 		}
 	}
+
 	unbound := pod.Spec.NodeName == ""
 	waitsInPeer := conditionOf(pod, v1alpha1.PodConditionOffloaded).Status == corev1.ConditionFalse
 	if (unbound || waitsInPeer) && isSteered(set, pod) && b.cfg.Closed(pod.Namespace) == "" {
@@ -160,9 +168,11 @@ func (b *burstController) addPod(g *burstInput, pod *corev1.Pod, set policy.Set)
 			out.Volumes = set.Volumes(pod)
 		}
 	}
+
 	if out.Policy >= 0 && g.peers[pod.Spec.NodeName] != "" && set.StaysInPeer(pod) == "" {
 		out.Movable, out.Settled = b.movable(g, pod)
 	}
+
 	out.Stays = b.obstacles.reasonFor(pod.UID)
 	g.input.Pods = append(g.input.Pods, out)
 }
@@ -172,10 +182,12 @@ func (b *burstController) setFollows(pod *placement.Pod, set policy.Set) bool {
 	if pod.Status.Phase != corev1.PodPending || isPinnedToNode(pod.Pod) {
 		return false
 	}
+
 	v, follows := set.FollowsVolumes(pod.Pod)
 	if !follows || (v.Peer != "" && b.cfg.Closed(pod.Namespace) != "") {
 		return false
 	}
+
 	pod.Follows = true
 	pod.Steered = true
 	pod.Volumes = v
@@ -216,14 +228,17 @@ func (b *burstController) movable(g *burstInput, pod *corev1.Pod) (movable, sett
 	if owner == nil { // it is moving already
 		return false, false
 	}
+
 	settled, known := g.settled[owner.UID]
 	if known {
 		return true, settled
 	}
+
 	w, ok := b.caches.Of(pod)
 	if !ok || w.Pinned {
 		return false, false
 	}
+
 	settled = hasAllReplicasReady(w)
 	g.settled[owner.UID] = settled
 	return true, settled

@@ -49,10 +49,12 @@ func overflowPatch(d placement.Decision, now time.Time) podPatch {
 	if d.Restrict || d.Reason == placement.ReasonOverThreshold || d.Reason == placement.ReasonRequiresPeer {
 		p.Spec["nodeSelector"] = destinationLabels(d)
 	}
+
 	place := d.Peer
 	if d.Pool != "" {
 		place += "/" + d.Pool
 	}
+
 	sent := placement.AppendBurst(d.Pod.Annotations[v1alpha1.AnnotationBurst], place, now)
 	p.Metadata.Annotations = map[string]string{v1alpha1.AnnotationBurst: sent, v1alpha1.AnnotationPlacement: d.Message}
 	if _, hasCost := d.Pod.Annotations[corev1.PodDeletionCost]; !hasCost {
@@ -69,11 +71,13 @@ func followPatch(d placement.Decision) podPatch {
 	if gated {
 		p = admitPatch(d)
 	}
+
 	p.Metadata.Annotations = map[string]string{v1alpha1.AnnotationPlacement: d.Message}
 	if d.Peer == placement.Home {
 		keepAtHome(p.Spec, d.Pod)
 		return p
 	}
+
 	p.Spec["tolerations"] = policy.TolerateAllPools(policy.ToleratePeer(d.Pod.Spec.Tolerations, d.Peer))
 	if gated {
 		setAffinity(p.Spec, d.Pod, policy.PeerAffinity(d.Pod))

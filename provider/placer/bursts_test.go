@@ -28,11 +28,13 @@ func TestBursts_OverflowOnceWithEvent(t *testing.T) {
 	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west", Reason: "Overflowed",
 		Message: "unschedulable at home for 10s"}}
 	requeueAt := w.reconcile(t.Context())
+
 	want := []string{`web-1 {"metadata":{"uid":"uid-web-1","resourceVersion":"7","annotations":{` +
 		`"controller.kubernetes.io/pod-deletion-cost":"-100","spillway.dev/burst":"west=2026-01-02T15:04:05Z",` +
 		`"spillway.dev/placement":"Unschedulable at home for 10s"}},"spec":{"tolerations":[` +
 		`{"key":"spillway.dev/virtual-node","operator":"Equal","value":"west","effect":"NoSchedule"},` +
 		`{"key":"node.kubernetes.io/network-unavailable","operator":"Exists","effect":"NoSchedule"}]}}`}
+
 	if diff := cmp.Diff(want, w.patches()); diff != "" {
 		t.Errorf("patches (-want +got):\n%s", diff)
 	}
@@ -42,10 +44,12 @@ func TestBursts_OverflowOnceWithEvent(t *testing.T) {
 	if !requeueAt.IsZero() {
 		t.Errorf("unexpected requeue at %s", requeueAt)
 	}
+
 	requeueAt = w.reconcile(t.Context())
 	if len(w.patches()) != 0 || requeueAt.IsZero() {
 		t.Error("want no patch and a requeue while the write is not in the cache")
 	}
+
 	seen := pod.DeepCopy()
 	seen.ResourceVersion = "8"
 	w.caches.pods = []*corev1.Pod{seen}
@@ -91,6 +95,7 @@ func TestBursts_RetriesFailedWrites(t *testing.T) {
 			if got := len(w.drainEvents()) > 0; got != row.event || len(w.patches()) != 1 {
 				t.Errorf("an Event: %v, want %v; or not one write", got, row.event)
 			}
+
 			if row.wait > 0 {
 				w.clock.Step(row.wait - time.Second)
 				if requeueAt := w.reconcile(t.Context()); len(w.patches()) != 0 || requeueAt.IsZero() {
@@ -98,6 +103,7 @@ func TestBursts_RetriesFailedWrites(t *testing.T) {
 				}
 				w.clock.Step(time.Second)
 			}
+
 			w.reconcile(t.Context())
 			if len(w.patches()) != 1 {
 				t.Error("not retried")
@@ -136,21 +142,25 @@ func TestBursts_ComeHome(t *testing.T) {
 	for i := range 3 {
 		pods = append(pods, webPod(fmt.Sprintf("web-%d", i), ownedBy("ReplicaSet", "web"), runsOn("spillway-west"), sentTo("west")))
 	}
+
 	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) {
 		limit := int32(2)
 		p.Spec.Burst = &v1alpha1.Burst{ComeHome: v1alpha1.ComeHome{MaxConcurrent: &limit}}
 	}, pods...)
 	w.caches.workloads["web"] = placement.Workload{Namespace: "shop", Kind: "Deployment", Name: "web", Replicas: 3}
+
 	var desired placement.DesiredPlacement
 	w.next = func(_ placement.Workload, d placement.DesiredPlacement, _ time.Time) ([]placement.Move, bool) {
 		desired = d
 		return []placement.Move{{Kind: placement.Release, Pod: pods[2]}, {Kind: placement.Release, Pod: pods[1]}}, false
 	}
 	w.mover.refuse["web-1"] = true
+
 	for _, i := range []int{2, 1} {
 		w.outcome.Decisions = append(w.outcome.Decisions,
 			placement.Decision{Pod: pods[i], Action: placement.ComeHome, Peer: "west", Message: "capacity at home"})
 	}
+
 	requeueAt := w.reconcile(t.Context())
 	want := placement.DesiredPlacement{To: placement.Home, Count: 3, AtOnce: 2, Why: "Capacity at home",
 		Only: []types.UID{"uid-web-2", "uid-web-1"}}
@@ -171,10 +181,12 @@ func TestBursts_CollectInput(t *testing.T) {
 	home := webPod("home", runsOn("home-1"))
 	home.Spec.Containers = []corev1.Container{{Resources: corev1.ResourceRequirements{
 		Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m")}}}}
+
 	succeeded := webPod("ended")
 	succeeded.Status.Phase = corev1.PodSucceeded
 	other := webPod("other", withGate)
 	other.Labels = nil
+
 	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) {
 		p.Spec.Peers = []v1alpha1.PeerChoice{{Name: "west", MaxPods: &limit}, {Name: "east", Weight: &weight}}
 		p.Annotations = map[string]string{v1alpha1.AnnotationRepatriate: "2026-01-02T15:04:00Z"}
@@ -189,6 +201,7 @@ func TestBursts_CollectInput(t *testing.T) {
 			p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
 		}),
 	)
+
 	w.caches.workloads["web"] = placement.Workload{Replicas: 1, Members: []placement.Member{{Pod: w.caches.pods[5]}}}
 	w.caches.workloads["db"] = placement.Workload{Replicas: 2, Members: []placement.Member{{Pod: w.caches.pods[9]}}}
 	w.caches.workloads["pinned"] = placement.Workload{Replicas: 1, Pinned: true}
@@ -197,10 +210,12 @@ func TestBursts_CollectInput(t *testing.T) {
 		Policy           int
 		Movable, Settled bool
 	}
+
 	got := map[string]seen{}
 	for _, p := range w.lastInput.Pods {
 		got[p.Name] = seen{p.Policy, p.Movable, p.Settled}
 	}
+
 	want := map[string]seen{
 		"home": {Policy: 0}, "other": {Policy: -1}, "gated": {Policy: 0}, "agent": {Policy: -1}, "away": {0, true, true},
 		"moved-in": {Policy: 0}, "run": {Policy: 0}, "pinned": {Policy: 0}, "db-0": {0, true, false}, "db-1": {Policy: 0},
@@ -208,6 +223,7 @@ func TestBursts_CollectInput(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("pods (-want +got):\n%s", diff)
 	}
+
 	p := w.lastInput.Policies[0]
 	if diff := cmp.Diff([]placement.Peer{{Name: "west", Weight: 1, MaxPods: &limit}, {Name: "east", Weight: 3}}, p.Peers); diff != "" {
 		t.Errorf("peers (-want +got):\n%s", diff)
@@ -244,6 +260,7 @@ func TestBursts_AutoscalerFirst(t *testing.T) {
 		w.client.ClearActions()
 		return n
 	}
+
 	requeueAt := w.reconcile(t.Context())
 	w.reconcile(t.Context())
 	if lists() != 1 || requeueAt.Sub(w.clock.Now()) != autoscalerPollInterval ||
@@ -251,6 +268,7 @@ func TestBursts_AutoscalerFirst(t *testing.T) {
 		t.Errorf("before the Event: ScaleUpRefused = %v, requeue after %s", w.lastInput.Pods[0].ScaleUpRefused,
 			requeueAt.Sub(w.clock.Now()))
 	}
+
 	_, err := w.client.CoreV1().Events("shop").Create(t.Context(), &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Name: "e"}, Reason: notTriggerScaleUp,
 		InvolvedObject: corev1.ObjectReference{Kind: "Pod", UID: "uid-web-2"},
@@ -258,11 +276,13 @@ func TestBursts_AutoscalerFirst(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w.clock.Step(autoscalerPollInterval)
 	w.reconcile(t.Context())
 	if lists() != 1 || w.lastInput.Pods[0].ScaleUpRefused || !w.lastInput.Pods[1].ScaleUpRefused {
 		t.Error("the autoscaler's Event was ignored, or applied to the wrong pod")
 	}
+
 	w.caches.pods = []*corev1.Pod{webPod("web-1", runsOn("home-1"))}
 	w.clock.Step(autoscalerPollInterval)
 	requeueAt = w.reconcile(t.Context())
@@ -283,18 +303,22 @@ func TestBursts_RunBatchesChanges(t *testing.T) {
 		}
 		go w.run(t.Context())
 		synctest.Wait()
+
 		for range 50 {
 			w.changed.notify()
 			<-time.After(time.Millisecond)
 		}
+
 		<-time.After(time.Second)
 		if decided.Load() != 1 {
 			t.Errorf("decided %d times about changes within %s", decided.Load(), batchDelay)
 		}
+
 		<-time.After(time.Minute)
 		if decided.Load() != 2 {
 			t.Errorf("%d passes for one requeue, want 1", decided.Load()-1)
 		}
+
 		w.policies.notify("shop")
 		<-time.After(time.Second)
 		if decided.Load() != 3 {
@@ -309,6 +333,7 @@ func TestBursts_WaitsForSync(t *testing.T) {
 	if requeueAt := w.reconcile(t.Context()); len(w.lastInput.Policies) != 0 || requeueAt.IsZero() {
 		t.Error("want no decision and a requeue before the policies have synced")
 	}
+
 	w.policies.unsynced.Store(false)
 	w.policies.sets = map[string]policy.Set{}
 	w.reconcile(t.Context())

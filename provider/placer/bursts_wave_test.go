@@ -95,6 +95,7 @@ func newWaveFixture(t *testing.T, pods []*corev1.Pod) (*burstFixture, *slowAPI) 
 	w.cfg.Client = api
 	w.cfg.Clock = clock.RealClock{}
 	w.cfg.Events = &record.FakeRecorder{}
+
 	w.decide = func(in placement.Input) (out placement.Outcome) {
 		for _, pod := range in.Pods {
 			if pod.Annotations[v1alpha1.AnnotationBurst] == "" {
@@ -115,6 +116,7 @@ func TestBursts_PatchesAWaveWithoutPauses(t *testing.T) {
 		if got := len(api.names()); got != pods {
 			t.Errorf("%d patches were started in the time that the API server needs for %d", got, pods)
 		}
+
 		<-time.After(time.Second)
 		w.changed.notify()
 		<-time.After(time.Second)
@@ -132,6 +134,7 @@ func TestBursts_AWaveDoesNotDelayAnotherPolicy(t *testing.T) {
 		if len(api.names()) != writesPerPass {
 			t.Fatalf("%d patches in one pass, want %d", len(api.names()), writesPerPass)
 		}
+
 		w.caches.pods = append(w.caches.pods, webPod("late", ofOtherPolicy))
 		w.reconcile(t.Context())
 		if first := api.names()[writesPerPass:][:maxConcurrentWrites]; !slices.Contains(first, "late") {
@@ -181,6 +184,7 @@ func TestBursts_StaleCachesDoNotOverbook(t *testing.T) {
 			pod.Spec.Priority = &priority
 		}
 	}
+
 	first := wave("first", 2, pending(0))
 	second := wave("second", 2, pending(1))
 	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) {
@@ -196,6 +200,7 @@ func TestBursts_StaleCachesDoNotOverbook(t *testing.T) {
 	if len(w.patches()) != 2 {
 		t.Fatal("the first pods were not sent")
 	}
+
 	w.caches.pods = slices.Concat(first, second)
 	w.reconcile(t.Context())
 	if got := w.patches(); len(got) != 1 || !strings.HasPrefix(got[0], "second") {
@@ -225,10 +230,12 @@ func TestBursts_PendingMoveHoldsOnlyMoves(t *testing.T) {
 	}
 	w.outcome.Decisions = []placement.Decision{{Pod: away[0], Action: placement.ComeHome}}
 	w.reconcile(t.Context())
+
 	w.outcome.Decisions = []placement.Decision{{Pod: away[1], Action: placement.ComeHome}, {Pod: pending, Action: placement.Overflow}}
 	if requeueAt := w.reconcile(t.Context()); len(w.mover.moved) != 1 || w.swept != 1 || len(w.patches()) != 1 || requeueAt.IsZero() {
 		t.Errorf("want a patch and a requeue, but no further move or sweep: %v, %d sweeps", w.mover.moved, w.swept)
 	}
+
 	w.clock.Step(movesTimeout)
 	w.reconcile(t.Context())
 	if len(w.mover.moved) != 2 {
@@ -261,6 +268,7 @@ func TestBursts_WaitEventsBackOff(t *testing.T) {
 		requeueAt = w.reconcile(t.Context())
 		w.clock.Step(time.Second)
 	}
+
 	w.clock.SetTime(requeueAt)
 	w.reconcile(t.Context())
 	if got := strings.ReplaceAll(strings.Join(w.drainEvents(), " "), "Warning Full ", ""); got != "0 1 11 31 59" {

@@ -84,11 +84,13 @@ func shopObjects() []runtime.Object {
 	failed.Status.Phase = corev1.PodFailed
 	recreate := cachedDeployment("one", 1)
 	recreate.Spec.Strategy.Type = appsv1.RecreateDeploymentStrategyType
+
 	set := &appsv1.StatefulSet{ObjectMeta: cachedMeta("db", nil)}
 	bare := cachedReplicaSet("bare", "", 1, nil)
 	for _, template := range []*corev1.PodTemplateSpec{&recreate.Spec.Template, &set.Spec.Template, &bare.Spec.Template} {
 		template.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: "west"}
 	}
+
 	return []runtime.Object{
 		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-1"}},
 		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-west", Labels: map[string]string{v1alpha1.LabelPeer: "west"}}},
@@ -123,6 +125,7 @@ func runCaches(t *testing.T, changed func(), objects ...runtime.Object) (*Caches
 	if c.Synced() {
 		t.Error("Synced = true before Run")
 	}
+
 	go c.Run(t.Context())
 	settle()
 	if !c.Synced() {
@@ -142,10 +145,12 @@ func formatWorkload(w placement.Workload, ok bool) string {
 	if !ok {
 		return "none"
 	}
+
 	var members []string
 	for _, m := range w.Members {
 		members = append(members, strings.TrimSuffix(m.Name+"@"+m.Place, "@"))
 	}
+
 	slices.Sort(members)
 	text := fmt.Sprintf("%s %s %d: %s", w.Kind, w.Name, w.Replicas, strings.Join(members, " "))
 	if w.NoSurge {
@@ -177,6 +182,7 @@ func TestCaches_Workloads(t *testing.T) {
 				t.Errorf("of %s (-want +got):\n%s", pod, diff)
 			}
 		}
+
 		for name, want := range map[v1alpha1.WorkloadName]string{
 			{Kind: "Deployment", Name: "web"}:  web,
 			{Kind: "Deployment", Name: "db"}:   "none",
@@ -188,6 +194,7 @@ func TestCaches_Workloads(t *testing.T) {
 				t.Errorf("find %v (-want +got):\n%s", name, diff)
 			}
 		}
+
 		if c.PeerOf("spillway-west") != "west" || c.PeerOf("node-1") != placement.Home || c.PeerOf("gone") != placement.Home {
 			t.Error("peers of nodes are mixed up")
 		}
@@ -226,6 +233,7 @@ func TestCaches_Changed(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				if row.node != nil {
 					n := node.DeepCopy()
 					row.node(n)
@@ -233,6 +241,7 @@ func TestCaches_Changed(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				settle()
 				if got := calls.Load() - before; before != 2 || got != row.want {
 					t.Errorf("%d calls at first, then %d, want 2 and %d", before, got, row.want)
@@ -251,6 +260,7 @@ func TestTrimPod(t *testing.T) {
 		Ports:     []corev1.ContainerPort{{HostPort: 80}, {ContainerPort: 81}},
 		Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}},
 	}}
+
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: "k"}}
 	pod.Spec.Volumes = []corev1.Volume{{Name: "v"}}
 	want := pod.DeepCopy()

@@ -95,6 +95,7 @@ func (f *fakeStatus) Patch(_ context.Context, _ string, kind types.PatchType, da
 	if kind != types.ApplyPatchType || opts.FieldManager != v1alpha1.FieldManagerBurst || len(sub) != 1 || sub[0] != "status" {
 		return nil, errors.New("not an apply of the status")
 	}
+
 	var p v1alpha1.OffloadPolicy
 	if err := json.Unmarshal(data, &p); err != nil {
 		return nil, err
@@ -127,10 +128,12 @@ func newBurstFixture(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ..
 	if change != nil {
 		change(p)
 	}
+
 	objects := make([]runtime.Object, 0, len(pods))
 	for _, pod := range pods {
 		objects = append(objects, pod.DeepCopy())
 	}
+
 	w := &burstFixture{
 		policies: &fakePolicies{sets: map[string]policy.Set{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}},
 		caches: &fakeCaches{pods: pods, workloads: map[string]placement.Workload{}, nodes: []*corev1.Node{
@@ -140,6 +143,7 @@ func newBurstFixture(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ..
 		client: informertest.NewClientset(objects...), events: record.NewFakeRecorder(100),
 		clock: clocktesting.NewFakeClock(time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)),
 	}
+
 	cfg := Config{
 		Client: w.client, Policies: w.policies, Events: w.events, Log: zap.NewNop(), Clock: w.clock,
 		Closed: func(string) string { return "" },
@@ -151,6 +155,7 @@ func newBurstFixture(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ..
 		w.swept++
 		return false, nil
 	}
+
 	w.burstController.decide = func(in placement.Input) placement.Outcome {
 		w.lastInput = in
 		out := w.outcome

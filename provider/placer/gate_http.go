@@ -49,10 +49,12 @@ func (g *gateRunner) checkHTTP(ctx context.Context, mg *v1alpha1.Migration, unti
 		g.sleepUntil(ctx, until)
 		return migration.GateView{}, false
 	}
+
 	start := g.clock.Now()
 	if earliest := start.Add(minSampleDuration); until.Before(earliest) {
 		until = earliest
 	}
+
 	expected := int(until.Sub(start) / sampleInterval)
 	var all samples
 	var wg sync.WaitGroup
@@ -66,6 +68,7 @@ func (g *gateRunner) checkHTTP(ctx context.Context, mg *v1alpha1.Migration, unti
 			return all.evaluate(gate, 0), true
 		}
 	}
+
 	wg.Wait()
 	return all.evaluate(gate, 0), true
 }
@@ -84,11 +87,13 @@ func (g *gateRunner) get(ctx context.Context, url string) (status int, err error
 	if err != nil {
 		return 0, err
 	}
+
 	resp, err := g.http.Do(req)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = resp.Body.Close() }()
+
 	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, maxResponseBytes)); err != nil {
 		return 0, fmt.Errorf("read response from %s: %w", url, err)
 	}
@@ -100,10 +105,12 @@ func (g *gateRunner) get(ctx context.Context, url string) (status int, err error
 func (s *samples) evaluate(gate *v1alpha1.HTTPGate, expected int) migration.GateView {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	percent := defaultErrorPercent
 	if gate.MaxErrorPercent != nil {
 		percent = int(*gate.MaxErrorPercent)
 	}
+
 	n := max(len(s.latencies), expected)
 	if s.errors*100 > percent*n {
 		return migration.GateView{State: migration.GateFails,
@@ -112,12 +119,14 @@ func (s *samples) evaluate(gate *v1alpha1.HTTPGate, expected int) migration.Gate
 	if expected > 0 || len(s.latencies) == 0 {
 		return migration.GateView{}
 	}
+
 	p99 := percentile99(s.latencies)
 	if gate.MaxP99 != nil && p99 > gate.MaxP99.Duration {
 		return migration.GateView{State: migration.GateFails,
 			Why: fmt.Sprintf("p99 of %d requests was %s; the limit is %s", len(s.latencies), p99.Round(time.Millisecond),
 				gate.MaxP99.Duration)}
 	}
+
 	return migration.GateView{State: migration.GateHolds,
 		Why: fmt.Sprintf("%d of %d requests failed, p99 was %s", s.errors, len(s.latencies), p99.Round(time.Millisecond))}
 }

@@ -30,6 +30,7 @@ func (g *gateRunner) checkJob(ctx context.Context, mg *v1alpha1.Migration, _ tim
 	if gate == nil {
 		return migration.GateView{}, false
 	}
+
 	name := gateJobName(mg)
 	for {
 		job, err := g.client.BatchV1().Jobs(mg.Namespace).Get(ctx, name, metav1.GetOptions{})
@@ -46,6 +47,7 @@ func (g *gateRunner) checkJob(ctx context.Context, mg *v1alpha1.Migration, _ tim
 				return v, true
 			}
 		}
+
 		if !g.sleepUntil(ctx, g.clock.Now().Add(jobPollInterval)) {
 			return migration.GateView{}, true
 		}
@@ -75,6 +77,7 @@ func (g *gateRunner) startJob(ctx context.Context, mg *v1alpha1.Migration, name 
 	if err != nil {
 		return migration.GateView{}
 	}
+
 	_, err = g.client.BatchV1().Jobs(mg.Namespace).Create(ctx, gateJob(mg, cron, name),
 		metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
@@ -88,6 +91,7 @@ func gateJob(mg *v1alpha1.Migration, cron *batchv1.CronJob, name string) *batchv
 	owner.BlockOwnerDeletion = nil // would need permission to update the Migration's finalizers
 	annotations := map[string]string{"cronjob.kubernetes.io/instantiate": "manual"}
 	maps.Copy(annotations, cron.Spec.JobTemplate.Annotations)
+
 	return &batchv1.Job{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: name, Namespace: mg.Namespace, Labels: cron.Spec.JobTemplate.Labels, Annotations: annotations,
@@ -109,5 +113,6 @@ func jobResult(job *batchv1.Job) migration.GateView {
 			return migration.GateView{State: migration.GateFails, Why: fmt.Sprintf("Job %s has failed: %s", job.Name, c.Message)}
 		}
 	}
+
 	return migration.GateView{}
 }

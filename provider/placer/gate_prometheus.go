@@ -58,6 +58,7 @@ func (g *gateRunner) checkPrometheus(ctx context.Context, mg *v1alpha1.Migration
 	if gate == nil {
 		return migration.GateView{}, false
 	}
+
 	for attempt := 1; ; attempt++ {
 		queryCtx, cancel := context.WithTimeout(ctx, gateRequestTimeout)
 		result, err := g.query(queryCtx, gate)
@@ -118,6 +119,7 @@ func singleNumber(value model.Value) (float64, error) {
 		}
 		return float64(v[0].Value), nil
 	}
+
 	return 0, fmt.Errorf("%w: it returned a %s", errNoNumber, value.Type())
 }
 
@@ -133,20 +135,24 @@ func (c gateClient) Do(ctx context.Context, req *http.Request) (*http.Response, 
 	if err := req.ParseForm(); err != nil {
 		return nil, nil, err
 	}
+
 	// By default, Thanos and VictoriaMetrics answer from the remaining stores when one is down. Prometheus ignores both
 	// parameters.
 	req.Form.Set("partial_response", "false")
 	req.Form.Set("deny_partial_response", "1")
 	req.URL.RawQuery = req.Form.Encode()
+
 	get, err := http.NewRequestWithContext(ctx, http.MethodGet, req.URL.String(), nil)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	resp, err := c.http.Do(get)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
+
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		return nil, nil, fmt.Errorf("read response from %s: %w", req.URL.Host, err)
@@ -171,6 +177,7 @@ func validateResponse(code int, body []byte) error {
 	if envelope.Status != "success" {
 		return fmt.Errorf("status %d: %s", code, envelope.Error)
 	}
+
 	var data struct {
 		ResultType model.ValueType
 		Result     []json.RawMessage
@@ -181,6 +188,7 @@ func validateResponse(code int, body []byte) error {
 	if data.ResultType == model.ValVector && slices.ContainsFunc(data.Result, lacksValue) {
 		return errMalformed
 	}
+
 	return nil
 }
 

@@ -47,6 +47,7 @@ func TestGate_PrometheusMisleadingZero(t *testing.T) {
 						`],"data":{"resultType":"vector","result":[{"metric":{},`+tc.sample+`}]}}`)
 			}))
 			defer server.Close()
+
 			mg := gatingMigration(v1alpha1.MigrationGate{Soak: &metav1.Duration{},
 				Prometheus: &v1alpha1.PrometheusGate{URL: server.URL, Query: "errors", Max: "1"}})
 			g := newTestGateRunner(t)
@@ -103,6 +104,7 @@ func TestQuery_SendsCredentialsAndIgnoresRedirects(t *testing.T) {
 		}
 		http.Redirect(w, r, "/elsewhere", http.StatusFound)
 	}}
+
 	_, err := g.query(t.Context(), &v1alpha1.PrometheusGate{URL: "http://user:secret@prometheus.test", Query: "up"})
 	if err == nil || requests != 1 {
 		t.Errorf("got error %v after %d requests, want an error after 1", err, requests)

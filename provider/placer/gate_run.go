@@ -73,10 +73,12 @@ func (g *gateRunner) view(mg *v1alpha1.Migration) (v migration.GateView, restart
 	if key == "" {
 		return v, false
 	}
+
 	r := g.runs[mg.UID]
 	if r == nil || r.key != key {
 		return v, true
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.view, false
@@ -88,10 +90,12 @@ func (g *gateRunner) sync(ctx context.Context, mg *v1alpha1.Migration) {
 	if r := g.runs[mg.UID]; r != nil && r.key == key {
 		return
 	}
+
 	g.stop(mg.UID)
 	if key == "" {
 		return
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	r := &gateRun{key: key, cancel: cancel}
 	g.runs[mg.UID] = r
@@ -135,6 +139,7 @@ func (g *gateRunner) evaluate(ctx context.Context, mg *v1alpha1.Migration, r *ga
 		if check.pending != "" {
 			r.setView(migration.GateView{Why: strings.Join(slices.Concat(results[1:], []string{check.pending}), "; ")})
 		}
+
 		v, configured := check.run(ctx, mg, until)
 		if ctx.Err() != nil {
 			return
@@ -169,6 +174,7 @@ func (g *gateRunner) sleepUntil(ctx context.Context, until time.Time) bool {
 func (g *gateRunner) probe(ctx context.Context, mg *v1alpha1.Migration) []string {
 	ctx, cancel := context.WithTimeout(ctx, gateRequestTimeout)
 	defer cancel()
+
 	var out []string
 	if h := mg.Spec.Gate.HTTP; h != nil {
 		if _, err := g.get(ctx, h.URL); err != nil {
@@ -180,5 +186,6 @@ func (g *gateRunner) probe(ctx context.Context, mg *v1alpha1.Migration) []string
 			out = append(out, fmt.Sprintf("the gate's Prometheus does not answer the query: %v; correct its url or the query", err))
 		}
 	}
+
 	return out
 }

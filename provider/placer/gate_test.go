@@ -48,9 +48,11 @@ func runGate(t *testing.T, g *gateRunner, mg *v1alpha1.Migration) migration.Gate
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	if _, restarted := g.view(mg); !restarted {
 		t.Error("restarted = false before the gate ran")
 	}
+
 	g.sync(ctx, mg)
 	g.sync(ctx, mg) // must not start a second run
 	g.wg.Wait()
@@ -97,6 +99,7 @@ func TestGate_HTTP(t *testing.T) {
 			}
 		}
 	}}
+
 	half := int32(60)
 	for name, row := range map[string]struct {
 		gate  v1alpha1.HTTPGate
@@ -132,6 +135,7 @@ func TestGate_Probe(t *testing.T) {
 	gone.Close()
 	bad := httptest.NewServer(http.NotFoundHandler())
 	defer bad.Close()
+
 	mg := gatingMigration(v1alpha1.MigrationGate{HTTP: &v1alpha1.HTTPGate{URL: gone.URL},
 		Prometheus: &v1alpha1.PrometheusGate{URL: bad.URL, Query: "up"}})
 	got := strings.Join(newTestGateRunner(t).probe(t.Context(), mg), "\n")
@@ -141,6 +145,7 @@ func TestGate_Probe(t *testing.T) {
 			t.Errorf("%q is missing from: %s", want, got)
 		}
 	}
+
 	mg.Spec.Gate.HTTP.URL = bad.URL
 	mg.Spec.Gate.Prometheus = nil
 	if got := newTestGateRunner(t).probe(t.Context(), mg); got != nil {
@@ -191,6 +196,7 @@ func TestGate_Prometheus(t *testing.T) {
 				_, _ = w.Write([]byte(row.response))
 			}))
 			defer server.Close()
+
 			mg := gatingMigration(v1alpha1.MigrationGate{Soak: &metav1.Duration{}, Prometheus: &v1alpha1.PrometheusGate{
 				URL: server.URL + "/prom/", Query: `sum(rate(a{b="c"}[1m]))`, Min: "0", Max: "1"}})
 			expectGate(t, runGate(t, newTestGateRunner(t), mg), row.state, row.why)
@@ -262,10 +268,12 @@ func finishJob(t *testing.T, g *gateRunner, name string, condition batchv1.JobCo
 			job.Labels["app"] != "smoke" {
 			t.Errorf("the Job is %v", job.ObjectMeta)
 		}
+
 		if migration.BelongsToCronJob(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{Kind: "Job",
 			Name: name, Controller: new(true)}}}}, "go-gate-1") {
 			t.Error("the Job counts as a run of a CronJob")
 		}
+
 		job.Status.Conditions = []batchv1.JobCondition{{Type: condition, Status: corev1.ConditionTrue, Message: "no answer"}}
 		if _, err := jobs.UpdateStatus(t.Context(), job, metav1.UpdateOptions{}); err != nil {
 			t.Error(err)
@@ -285,10 +293,12 @@ func TestGate_NewSoakPeriod(t *testing.T) {
 	if _, restarted := g.view(mg); !restarted {
 		t.Error("the result of an earlier soak period was reused")
 	}
+
 	g.sync(t.Context(), mg)
 	if v, restarted := g.view(mg); restarted || v.State != migration.GateWaits {
 		t.Errorf("gate = %v, want it to wait", v)
 	}
+
 	mg = mg.DeepCopy()
 	mg.Status.Phase = v1alpha1.MigrationMoving
 	g.sync(t.Context(), mg)
@@ -302,16 +312,19 @@ func TestGate_NewSoakPeriod(t *testing.T) {
 func TestGate_Changed(t *testing.T) {
 	g := newTestGateRunner(t)
 	defer g.shutdown()
+
 	mg := gatingMigration(v1alpha1.MigrationGate{Soak: &metav1.Duration{Duration: time.Hour}})
 	g.sync(t.Context(), mg)
 	if v, restarted := g.view(mg); restarted || v.State != migration.GateWaits {
 		t.Fatalf("initial gate = %v, restarted %v", v, restarted)
 	}
+
 	mg = mg.DeepCopy()
 	mg.Spec.Gate.Soak.Duration = 0
 	if _, restarted := g.view(mg); !restarted {
 		t.Error("restarted = false after the gate was edited")
 	}
+
 	g.sync(t.Context(), mg)
 	g.wg.Wait()
 	v, _ := g.view(mg)

@@ -41,11 +41,13 @@ func newGroupCaches(client kubernetes.Interface, changed func()) *groupCaches {
 		Trim: trimJob, PageSize: informer.UserPageSize,
 		Changed: onRelevantChange(func(a, b *batchv1.Job) bool { return parallelPods(a) == parallelPods(b) }, changed),
 	})
+
 	lister := podGroupLister{client.SchedulingV1beta1().PodGroups(metav1.NamespaceAll), func(err error) {
 		if notServed := apierrors.IsNotFound(err); c.notServed.Swap(notServed) != notServed {
 			changed()
 		}
 	}}
+
 	c.podGroups = newLazyCache(informer.Options[*schedulingv1beta1.PodGroup]{
 		Name: "podgroups", ListWatch: informer.IfServed(informer.ListWatch(client, lister, nil)),
 		Trim: trimPodGroup, PageSize: informer.UserPageSize,
@@ -70,16 +72,19 @@ func (c *groupCaches) assign(in *placement.Input) {
 		if pod.Policy < 0 || pod.Migrating {
 			continue
 		}
+
 		pod.Group, pod.GroupSize = c.gangOf(pod.Pod)
 		if pod.Group != "" {
 			continue
 		}
+
 		pod.Group = policy.TogetherLabel(&in.Policies[pod.Policy].Burst, pod.Pod)
 		if pod.Group != "" {
 			group := types.NamespacedName{Namespace: pod.Namespace, Name: pod.Group}
 			labelled[group] = append(labelled[group], pod)
 		}
 	}
+
 	for _, members := range labelled {
 		size, ending := c.sizeByJobs(members)
 		for _, pod := range members {
@@ -102,6 +107,7 @@ func (c *groupCaches) gangOf(pod *corev1.Pod) (group string, size int) {
 	if name == "" {
 		return "", 0
 	}
+
 	switch g, found := c.podGroups.get(pod.Namespace, name); {
 	case found && g.Spec.SchedulingPolicy.Gang != nil:
 		size = int(g.Spec.SchedulingPolicy.Gang.MinCount)
@@ -110,6 +116,7 @@ func (c *groupCaches) gangOf(pod *corev1.Pod) (group string, size int) {
 	default:
 		size = unknownSize
 	}
+
 	return "PodGroup " + name, size
 }
 
@@ -122,15 +129,18 @@ func (c *groupCaches) sizeByJobs(members []*placement.Pod) (size int, ending boo
 		if owner == nil || owner.Kind != "Job" || owner.APIVersion != batchv1.SchemeGroupVersion.String() || counted[owner.UID] {
 			continue
 		}
+
 		job, found := c.jobs.get(pod.Namespace, owner.Name)
 		if !found || job.UID != owner.UID {
 			return unknownSize, false
 		}
+
 		now := parallelPods(job)
 		size = size + now
 		counted[owner.UID] = true
 		ending = ending || now < parallelPods(&batchv1.Job{Spec: job.Spec})
 	}
+
 	return max(1, size), ending
 }
 

@@ -25,6 +25,7 @@ func groupObjects() []runtime.Object {
 	gang := &schedulingv1beta1.PodGroup{ObjectMeta: cachedMeta("gang", nil)}
 	basic := &schedulingv1beta1.PodGroup{ObjectMeta: cachedMeta("basic", nil)}
 	gang.Spec.SchedulingPolicy.Gang = &schedulingv1beta1.GangSchedulingPolicy{MinCount: 6}
+
 	failing := job("failing", 8, new(int32(8)), 2)
 	failing.Status.FailedIndexes = new("0,3-5")
 	return []runtime.Object{
@@ -41,10 +42,12 @@ func TestBursts_Groups(t *testing.T) {
 			p.OwnerReferences = cachedMeta("", ownerOf("batch/v1", "Job", name)).OwnerReferences
 		}
 	}
+
 	in := func(name string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Spec.SchedulingGroup = &corev1.PodSchedulingGroup{PodGroupName: &name} }
 	}
 	type pods = []func(*corev1.Pod)
+
 	for name, row := range map[string]struct {
 		pods          pods
 		minCount      *int32
@@ -74,6 +77,7 @@ func TestBursts_Groups(t *testing.T) {
 				for i, change := range row.pods {
 					w.caches.pods = append(w.caches.pods, webPod(fmt.Sprint("pod-", i), change))
 				}
+
 				group := func() string {
 					w.reconcile(t.Context())
 					return fmt.Sprintf("%s:%d", w.lastInput.Pods[0].Group, w.lastInput.Pods[0].GroupSize)
@@ -87,10 +91,12 @@ func TestBursts_Groups(t *testing.T) {
 				if row.before != row.after && len(w.changed.ch) == 0 {
 					t.Error("the size became known without triggering a pass")
 				}
+
 				var listed []string
 				for _, a := range w.client.Actions() {
 					listed = append(listed, a.GetResource().Resource)
 				}
+
 				if diff := cmp.Diff(row.listed, slices.Compact(listed)); diff != "" {
 					t.Errorf("resources that were read (-want +got):\n%s", diff)
 				}
@@ -109,6 +115,7 @@ func newGroupFixture(t *testing.T, minCount *int32, notServed bool) *burstFixtur
 			t.Fatal(err)
 		}
 	}
+
 	w.client.PrependReactor("list", "podgroups", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		return notServed, &schedulingv1beta1.PodGroupList{}, apierrors.NewNotFound(a.GetResource().GroupResource(), "")
 	})

@@ -115,15 +115,18 @@ func (b *burstController) collectMetrics(s *metrics.Sink) {
 	if stalled == nil {
 		return
 	}
+
 	for policy, n := range *stalled {
 		s.Set(stalledPods, float64(n), policy)
 	}
+
 	pools := map[[2]string]bool{} // a pool has two nodes for a moment after borrow.pools is reordered
 	for _, node := range b.caches.Nodes() {
 		if info := nodepool.InfoOf(node); info != nil && info.Grows != nil {
 			pools[[2]string{node.Labels[v1alpha1.LabelPeer], node.Labels[v1alpha1.LabelPool]}] = !info.CanGrow()
 		}
 	}
+
 	for pool, exhausted := range pools {
 		s.Set(poolExhausted, metrics.FromBool(exhausted), pool[0], pool[1])
 	}

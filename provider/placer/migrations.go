@@ -83,14 +83,17 @@ func newMigrationController(cfg Config, caches migrationCaches, mover Mover) *mi
 		written: map[types.UID]writtenStatus{}, expectations: map[types.UID]pendingWrite{}, checkFailedAt: map[types.UID]time.Time{},
 		refused: map[types.UID]bool{}, obstacleFor: func(types.UID) string { return "" }, loadNetwork: newNetworkLoader(cfg),
 	}
+
 	migrations, errMigrations := client.NewMigrations(cfg.REST)
 	peerings, errPeerings := client.New(cfg.REST)
 	transfers, errTransfers := client.NewVolumeTransfers(cfg.REST)
 	policies, errPolicies := client.NewPolicies(cfg.REST)
+
 	m.clientErr = cmp.Or(errMigrations, errPeerings, errTransfers, errPolicies)
 	if m.clientErr != nil {
 		return m
 	}
+
 	m.client = migrations
 	m.policies = policies
 	m.peerings = peerings
@@ -111,22 +114,26 @@ func (m *migrationController) run(ctx context.Context) {
 		m.cfg.Log.Error("cannot watch Migrations", zap.Error(m.clientErr))
 		return
 	}
+
 	var wg sync.WaitGroup
 	wg.Go(func() { m.cache.Run(ctx) })
 	defer wg.Wait()
 	defer m.gates.shutdown()
 	defer scraped.Add(m.collectMetrics)()
+
 	for first := true; ; {
 		var tick <-chan time.Time
 		if first || m.cache.Len() > 0 || m.transfers.unfinished {
 			tick = m.cfg.Clock.After(migrationSyncInterval)
 		}
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-m.wakeCh:
 		case <-tick:
 		}
+
 		if m.cache.HasSynced() && m.caches.Synced() && m.cfg.Policies.Synced() {
 			start := m.cfg.Clock.Now()
 			all := m.cache.List()
@@ -166,6 +173,7 @@ func (m *migrationController) reconcileAll(ctx context.Context, all []*v1alpha1.
 			}
 		}
 	}
+
 	for _, mg := range all {
 		if mg.DeletionTimestamp != nil {
 			m.gates.stop(mg.UID)
@@ -175,6 +183,7 @@ func (m *migrationController) reconcileAll(ctx context.Context, all []*v1alpha1.
 			m.reconcile(ctx, mg, pass)
 		}
 	}
+
 	m.abortOrphans(ctx, pass)
 	m.prune(all)
 	m.mu.Lock()
@@ -216,6 +225,7 @@ func (m *migrationController) latest(cached []*v1alpha1.Migration) []*v1alpha1.M
 		}
 		out = append(out, mg)
 	}
+
 	slices.SortFunc(out, func(a, b *v1alpha1.Migration) int {
 		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(b.Name, a.Name),
 			cmp.Compare(a.Namespace, b.Namespace))
@@ -247,6 +257,7 @@ func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migrat
 	effective := pauseIfUnreadable(mg)
 	view, workloads := m.view(ctx, effective, pass)
 	defer func() { pass.markMoving(mg, workloads) }()
+
 	status, placements := m.advance(ctx, effective, &view)
 	m.reachability.updateCondition(&status.Conditions, mg)
 	propagated := true
@@ -259,6 +270,7 @@ func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migrat
 			}
 			return
 		}
+
 		m.recordEvents(mg, updated, view)
 		if !policy.SameMigrationPlacement(mg, updated) {
 			// admission must see the new status first
@@ -267,6 +279,7 @@ func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migrat
 		}
 		mg = updated
 	}
+
 	m.recordFinalStatus(ctx, mg, pass)
 	m.gates.sync(ctx, mg)
 	m.assign(ctx, mg, workloads)
@@ -275,6 +288,7 @@ func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migrat
 			m.move(ctx, move)
 		}
 	}
+
 	m.syncTransfers(ctx, mg, view)
 	refused := false
 	for _, w := range placements {
@@ -304,6 +318,7 @@ func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, 
 		v.Volumes = m.volumeView(mg, pass)
 		idle = false
 	}
+
 	for _, w := range mg.Status.Workloads {
 		if owner := pass.owners[workloadKey(mg.Namespace, w.WorkloadName)]; owner != nil && owner.UID != mg.UID {
 			v.TakenOver = fmt.Sprintf("Migration %s is newer and moves %s %s: delete one of them", owner.Name, w.Kind, w.Name)
@@ -316,9 +331,11 @@ func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, 
 			v.Workloads = append(v.Workloads, found)
 		}
 	}
+
 	if mg.Status.StartTime == nil && mg.Status.CompletionTime == nil && !mg.Spec.Paused && !mg.Spec.Rollback {
 		v.Verdict = m.check(ctx, mg)
 	}
+
 	v.Gate, v.Restarted = m.gates.view(mg)
 	v.Budget = m.refused[mg.UID]
 	for _, w := range v.Workloads {
@@ -329,6 +346,7 @@ func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, 
 			}
 		}
 	}
+
 	return v, v.Workloads
 }
 
@@ -378,10 +396,12 @@ func (m *migrationController) unpeered(mg *v1alpha1.Migration) []string {
 	if m.cfg.Borrows == nil {
 		return nil
 	}
+
 	places := map[string]bool{mg.Spec.To.Peer: true}
 	for _, w := range mg.Status.Workloads {
 		places[w.From] = true
 	}
+
 	delete(places, placement.Home)
 	var out []string
 	for _, peer := range slices.Sorted(maps.Keys(places)) {
@@ -393,6 +413,7 @@ func (m *migrationController) unpeered(mg *v1alpha1.Migration) []string {
 			out = append(out, peer)
 		}
 	}
+
 	return out
 }
 

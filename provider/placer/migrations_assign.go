@@ -70,6 +70,7 @@ func assignPatch(a migration.Assignment) ([]byte, error) {
 		spec["tolerations"] = policy.TolerateAllPools(policy.ToleratePeer(a.Pod.Spec.Tolerations, a.To))
 		setAffinity(spec, a.Pod, policy.PeerAffinity(a.Pod))
 	}
+
 	return json.Marshal(map[string]any{
 		"metadata": map[string]any{
 			"uid": a.Pod.UID, "resourceVersion": a.Pod.ResourceVersion,

@@ -22,10 +22,12 @@ func (m *migrationController) recordFinalStatus(ctx context.Context, mg *v1alpha
 	if want == mg.Annotations[v1alpha1.AnnotationFinalStatus] || mg.Status.Phase == "" || (failed && m.cfg.Clock.Since(failedAt) < checkRetryDelay) {
 		return
 	}
+
 	var value any
 	if want != "" {
 		value = want
 	}
+
 	patch, err := json.Marshal(map[string]any{
 		"metadata": map[string]any{"uid": mg.UID, "annotations": map[string]any{v1alpha1.AnnotationFinalStatus: value}},
 	})

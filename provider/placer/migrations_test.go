@@ -70,6 +70,7 @@ func newMigrationFixture(t *testing.T, replicas int32, spec v1alpha1.MigrationSp
 	spec.Workloads = v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}
 	c.mg = &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "go", UID: "m",
 		ResourceVersion: "1", Generation: 1}, Spec: spec}
+
 	for _, peer := range []string{"", "west"} {
 		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-" + peer, Labels: map[string]string{}}, Status: corev1.NodeStatus{
 			Allocatable: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("110")},
@@ -79,6 +80,7 @@ func newMigrationFixture(t *testing.T, replicas int32, spec v1alpha1.MigrationSp
 		}
 		c.nodes = append(c.nodes, n)
 	}
+
 	labels := map[string]string{"app": "web"}
 	d := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: appsv1.DeploymentSpec{Replicas: &replicas,
 		Selector: &metav1.LabelSelector{MatchLabels: labels},
@@ -88,16 +90,20 @@ func newMigrationFixture(t *testing.T, replicas int32, spec v1alpha1.MigrationSp
 			t.Fatal(err)
 		}
 	}
+
 	c.client.PrependReactor("patch", "pods", c.patchPod)
 	c.client.PrependReactor("list", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
 		return true, &corev1.PodList{Items: state.Values(c.pods)}, nil
 	})
+
 	for range replicas {
 		c.create()
 	}
+
 	for range 3 {
 		c.runKubelets()
 	}
+
 	c.restart()
 	return c
 }
@@ -107,6 +113,7 @@ func (c *migrationFixture) restart() {
 	if c.m != nil {
 		c.m.gates.shutdown()
 	}
+
 	c.m = newMigrationController(Config{Client: c.client, REST: &rest.Config{}, Policies: fixturePolicies{c},
 		Events: c.events, Log: zap.NewNop(), Clock: c.clock}, c, c)
 	c.m.client = func(string) client.Migrations { return fakeMigrationClient{c: c} }
@@ -139,6 +146,7 @@ func (c *migrationFixture) runKubelets() {
 		if len(pod.Spec.SchedulingGates) > 0 || pod.Spec.NodeName != "" {
 			continue
 		}
+
 		c.startingFor[pod.Name]++
 		if c.startingFor[pod.Name] > 2 {
 			pod = pod.DeepCopy()
@@ -157,15 +165,18 @@ func (c *migrationFixture) patchPod(action clienttesting.Action) (bool, runtime.
 	if i < 0 {
 		return true, nil, apierrors.NewNotFound(corev1.Resource("pods"), patch.GetName())
 	}
+
 	var preconditions metav1.PartialObjectMetadata
 	if err := json.Unmarshal(patch.GetPatch(), &preconditions); err != nil || preconditions.UID != c.pods[i].UID ||
 		preconditions.ResourceVersion != c.pods[i].ResourceVersion {
 		return true, nil, apierrors.NewConflict(corev1.Resource("pods"), patch.GetName(), err)
 	}
+
 	pod := &corev1.Pod{}
 	if err := merge(c.pods[i], patch.GetPatch(), pod); err != nil {
 		return true, nil, err
 	}
+
 	pod.ResourceVersion += "1"
 	c.pods[i] = pod
 	return true, pod, nil
@@ -208,6 +219,7 @@ func (c *migrationFixture) Move(_ context.Context, move placement.Move) (refused
 	if c.mg.Status.Share == 0 && c.mg.Status.Phase != v1alpha1.MigrationRollingBack {
 		c.t.Errorf("pod %s is moved before the share is in the status", move.Pod.Name)
 	}
+
 	pod := c.pods[i].DeepCopy()
 	switch move.Kind {
 	case placement.Release:
@@ -215,6 +227,7 @@ func (c *migrationFixture) Move(_ context.Context, move placement.Move) (refused
 		if err != nil {
 			return false, err
 		}
+
 		pod.Labels[v1alpha1.LabelMoving] = "rs"
 		pod.Labels["pod-template-hash"] = "x-moving"
 		pod.Annotations = map[string]string{v1alpha1.AnnotationMoving: string(text)}
@@ -231,6 +244,7 @@ func (c *migrationFixture) Move(_ context.Context, move placement.Move) (refused
 	default:
 		c.t.Errorf("%s of pod %s", move.Kind, pod.Name)
 	}
+
 	return false, nil
 }
 
@@ -242,6 +256,7 @@ func (c *migrationFixture) sweep() {
 			ready++
 		}
 	}
+
 	c.pods = slices.DeleteFunc(c.pods, func(pod *corev1.Pod) bool {
 		gone := pod.Labels[v1alpha1.LabelMoving] != "" && ready >= c.replicas
 		if gone {
@@ -290,14 +305,17 @@ func (m fakeMigrationClient) Patch(_ context.Context, name string, _ types.Patch
 	if !slices.Equal(sub, []string{"status"}) || preconditions.UID != m.c.mg.UID {
 		m.c.t.Errorf("patched %v of %s", sub, preconditions.UID)
 	}
+
 	updated := &v1alpha1.Migration{}
 	if err := merge(m.c.mg, patch, updated); err != nil {
 		return nil, err
 	}
+
 	updated.ResourceVersion += "1"
 	if updated.Status.Phase != m.c.mg.Status.Phase || updated.Status.Share != m.c.mg.Status.Share {
 		m.c.log = append(m.c.log, fmt.Sprintf("%s %d%% %s", updated.Status.Phase, updated.Status.Share, updated.Status.Moved))
 	}
+
 	m.c.mg = updated
 	return updated, nil
 }
@@ -369,6 +387,7 @@ func TestMigrations_CompleteAndRollBack(t *testing.T) {
 		if got := strings.Join(c.log, ", "); got != want {
 			t.Errorf("phases %s\n want %s", got, want)
 		}
+
 		events := c.drainEvents()
 		for _, want := range []string{"Normal Moving step 1 of 3 (10%)",
 			"Normal GateHolds step 2 of 3 (50%): its pods were Ready for 10s", "Normal Completed the selected workloads have moved to west"} {
@@ -376,16 +395,20 @@ func TestMigrations_CompleteAndRollBack(t *testing.T) {
 				t.Errorf("no Event %q in\n%s", want, events)
 			}
 		}
+
 		if w, _ := c.Find("shop", v1alpha1.WorkloadDeployment, "web"); c.m.isMoving(w) {
 			t.Error("a completed Migration moves its workload")
 		}
+
 		version := c.mg.ResourceVersion
 		for range 20 {
 			c.tick()
 		}
+
 		if c.mg.ResourceVersion != version || c.drainEvents() != "" {
 			t.Error("a completed Migration is written")
 		}
+
 		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
 		c.until(v1alpha1.MigrationRolledBack)
 		c.expect(10, 0, 20)
@@ -400,18 +423,22 @@ func TestMigrations_FailingGateRollsBack(t *testing.T) {
 				w.WriteHeader(http.StatusInternalServerError)
 			}
 		}
+
 		spec := toWest(50, 100)
 		spec.Gate.HTTP = &v1alpha1.HTTPGate{URL: "http://shop.test"}
 		c := newMigrationFixture(t, 10, spec)
 		c.m.gates.http.Transport = handlerTransport{"shop.test": shop}
+
 		for c.mg.Status.Step < 2 {
 			c.tick()
 		}
+
 		broken.Store(true)
 		c.until(v1alpha1.MigrationRollingBack)
 		if took := c.until(v1alpha1.MigrationRolledBack); took > time.Minute {
 			t.Errorf("rolled back in %s", took)
 		}
+
 		c.expect(10, 0, 20)
 		if events := c.drainEvents(); !strings.Contains(events, "Warning GateFailed step 2 of 2 (100%)") ||
 			!strings.Contains(events, "Warning RolledBack rolled back: step 2 of 2") {
@@ -427,28 +454,35 @@ func TestMigrations_PauseAndResume(t *testing.T) {
 		if !c.m.isMoving(w) {
 			t.Error("isMoving = false before the first pass")
 		}
+
 		for c.moved < 3 {
 			c.tick()
 		}
+
 		if !c.m.isMoving(w) {
 			t.Error("isMoving = false while pods move")
 		}
+
 		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Paused = true })
 		c.until(v1alpha1.MigrationPaused)
 		for range 20 {
 			c.tick() // let the moves in progress finish
 		}
+
 		moved := c.moved
 		for range 60 {
 			c.tick()
 		}
+
 		if c.m.isMoving(w) {
 			t.Error("a paused Migration moves its workload")
 		}
+
 		c.expect(10-moved, moved, moved)
 		if moved > 5 {
 			t.Errorf("%d pods moved, want at most half", moved)
 		}
+
 		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Paused = false })
 		c.until(v1alpha1.MigrationCompleted)
 		c.expect(0, 10, 10)
@@ -470,6 +504,7 @@ func TestMigrations_Restarts(t *testing.T) {
 					break
 				}
 			}
+
 			if c.mg.Status.Phase != v1alpha1.MigrationCompleted {
 				t.Errorf("restarted every %d seconds, it is %s: %s", every, c.mg.Status.Phase, c.mg.Status.Message)
 			}
@@ -513,13 +548,16 @@ func TestMigrations_WaitForPDB(t *testing.T) {
 		for _, pod := range c.pods {
 			c.refuse[pod.Name] = true
 		}
+
 		for range 60 {
 			c.tick()
 		}
+
 		c.expect(2, 0, 0)
 		if want := "step 1 of 1 (100%): 0 of 2 pods are Ready in west, 2 of 2 in total; a PodDisruptionBudget allows no more evictions now"; c.mg.Status.Message != want {
 			t.Errorf("message = %q", c.mg.Status.Message)
 		}
+
 		clear(c.refuse)
 		c.until(v1alpha1.MigrationCompleted)
 		c.expect(0, 2, 2)
@@ -533,6 +571,7 @@ func TestMigrations_NewestOwns(t *testing.T) {
 			CreationTimestamp: metav1.NewTime(time.Unix(int64(1000-age), 0))},
 			Status: v1alpha1.MigrationStatus{Phase: phase, Workloads: workloads}}
 	}
+
 	for want, all := range map[string][]*v1alpha1.Migration{
 		"new": {at("new", 1, "Moving"), at("old", 2, "Completed")},
 		"old": {at("new", 1, "Refused"), at("old", 2, "Completed")},
@@ -570,6 +609,7 @@ func TestMigrations_Run(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	m := newMigrationController(Config{Client: c.client, REST: &rest.Config{Host: server.URL},
 		Policies: fixturePolicies{c}, Events: c.events, Log: zap.NewNop(),
 		Clock: clock.RealClock{}}, c, c)
@@ -577,12 +617,14 @@ func TestMigrations_Run(t *testing.T) {
 	m.peerings = noPeerings{}
 	m.transfers.client = noTransfers{}
 	m.loadNetwork = c.network.Load
+
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		m.run(ctx)
 	}()
+
 	select {
 	case got := <-patched:
 		if !strings.HasPrefix(got, "/apis/spillway.dev/v1alpha1/namespaces/shop/migrations/go/status ") ||
@@ -592,6 +634,7 @@ func TestMigrations_Run(t *testing.T) {
 	case <-ctx.Done():
 		t.Error("nothing was written")
 	}
+
 	cancel()
 	<-done
 }
@@ -605,6 +648,7 @@ func TestAssignPatch(t *testing.T) {
 			NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk",
 				Operator: "Exists"}}}}}}},
 	}}
+
 	const head = `{"metadata":{"annotations":{"spillway.dev/placement":"so"},"resourceVersion":"7","uid":"u"},"spec":{`
 	const away = `{"metadata":{"annotations":{"controller.kubernetes.io/pod-deletion-cost":"-100","spillway.dev/placement":"so"},"resourceVersion":"7","uid":"u"},"spec":{`
 	for to, want := range map[string]string{
@@ -622,6 +666,7 @@ func TestAssignPatch(t *testing.T) {
 			}
 		})
 	}
+
 	anywhere := pod.DeepCopy()
 	anywhere.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
 	if got, err := assignPatch(migration.Assignment{Pod: anywhere, To: placement.Home}); err != nil || !strings.Contains(string(got),

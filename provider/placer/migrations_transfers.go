@@ -70,6 +70,7 @@ func (m *migrationController) needsTransferWatch(ctx context.Context, all []*v1a
 	if s.inheritedNone {
 		return false
 	}
+
 	list, err := s.client.List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelMigration, Limit: 1})
 	s.inheritedNone = isUnavailable(err) || (err == nil && len(list.Items) == 0)
 	return err == nil && !s.inheritedNone
@@ -107,6 +108,7 @@ func transfersOf(mg *v1alpha1.Migration, all map[types.UID][]*v1alpha1.VolumeTra
 			}
 		}
 	}
+
 	slices.SortFunc(owned, func(a, b *v1alpha1.VolumeTransfer) int { return cmp.Compare(a.Name, b.Name) })
 	return owned
 }
@@ -119,6 +121,7 @@ func (m *migrationController) abortOrphans(ctx context.Context, pass migrationPa
 		if slices.ContainsFunc(pass.all, func(mg *v1alpha1.Migration) bool { return mg.UID == uid && mg.DeletionTimestamp == nil }) {
 			continue
 		}
+
 		for _, t := range transfers {
 			// A restored transfer has the UID of its Migration from before the backup.
 			if migration.CanAbort(t) && !metav1.HasAnnotation(t.ObjectMeta, v1alpha1.AnnotationFinalStatus) {
@@ -139,6 +142,7 @@ func (m *migrationController) syncTransfers(ctx context.Context, mg *v1alpha1.Mi
 	for _, u := range update {
 		m.updateTransfer(ctx, u)
 	}
+
 	for _, t := range create {
 		if r, refused := m.transfers.refusals[t.Name]; refused && now.Sub(r.at) < checkRetryDelay {
 			continue
@@ -156,6 +160,7 @@ func (m *migrationController) createTransfer(ctx context.Context, mg *v1alpha1.M
 	for _, p := range t.Spec.PVCs {
 		names = append(names, p.Name)
 	}
+
 	storage, err := m.readVolumes(ctx, mg.Namespace, names)
 	if err == nil {
 		err = m.readRoutes(ctx, storage)
@@ -168,10 +173,12 @@ func (m *migrationController) createTransfer(ctx context.Context, mg *v1alpha1.M
 	case slices.ContainsFunc(storage.Transfers, func(o v1alpha1.VolumeTransfer) bool { return o.Name == t.Name }):
 		return "" // the cache is stale
 	}
+
 	t, why := migration.PrepareTransfer(mg, t, storage)
 	if why != "" {
 		return why
 	}
+
 	_, err = m.transfers.client.Create(ctx, t, metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Sprintf("create VolumeTransfer %s: %v", t.Name, err)
@@ -203,12 +210,14 @@ func transferPatch(u migration.TransferUpdate) ([]byte, error) {
 			spec["finalCopy"] = s.FinalCopy
 		}
 	}
+
 	if s.Abort != u.Transfer.Spec.Abort {
 		spec["abort"] = s.Abort
 	}
 	if s.Release != u.Transfer.Spec.Release {
 		spec["release"] = s.Release
 	}
+
 	metadata := map[string]any{"uid": u.Transfer.UID}
 	if u.AdoptedBy != "" {
 		metadata["labels"] = map[string]any{v1alpha1.LabelMigration: u.AdoptedBy}

@@ -96,10 +96,12 @@ func newTransferFixture(t *testing.T) *transferFixture {
 		pv: &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv",
 			Annotations: map[string]string{"pv.kubernetes.io/provisioned-by": "ebs.csi.aws.com"}}},
 	}
+
 	c.pods[0].Spec.Volumes = uploads()
 	c.rules = func(m *v1alpha1.Migration) policy.Set {
 		return policy.NewSet(nil, []*v1alpha1.Migration{m}).WithVolumes(c.cached)
 	}
+
 	classes := []storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner},
 		{ObjectMeta: metav1.ObjectMeta{Name: "fast"}, Provisioner: "ebs.csi.aws.com"}}
 	for request, read := range map[string]func() runtime.Object{
@@ -116,6 +118,7 @@ func newTransferFixture(t *testing.T) *transferFixture {
 			return true, read().DeepCopyObject(), nil
 		})
 	}
+
 	c.restart()
 	c.syncCaches()
 	return c
@@ -165,11 +168,13 @@ func TestMigrations_TransferWithStaleCaches(t *testing.T) {
 			got[0].Labels[v1alpha1.LabelMigration] != "m" || strings.Contains(c.mg.Status.Message, "in progress") {
 			t.Fatalf("transfers %+v, message %q", got, c.mg.Status.Message)
 		}
+
 		c.stopPod()
 		c.run(10)
 		if !placement.Gated(c.pods[0]) {
 			t.Fatal("the pod is ungated while its PVC is held")
 		}
+
 		c.completeTransfer() // the caches still show the volume at home
 		c.run(10)
 		c.expect(0, 1, 0)
@@ -192,12 +197,14 @@ func TestMigrations_RollbackWaitsForTransferThatIsNotCached(t *testing.T) {
 		if c.mg.Status.Phase != v1alpha1.MigrationRollingBack || !c.api.items[0].Spec.Abort {
 			t.Fatalf("is %s with transfer %+v", c.mg.Status.Phase, c.api.items[0].Spec)
 		}
+
 		c.api.items[0].Status.Phase = v1alpha1.TransferAborted
 		c.api.listErr = errors.New("timeout")
 		c.run(10)
 		if c.mg.Status.Phase != v1alpha1.MigrationRollingBack {
 			t.Fatalf("is %s without a live read", c.mg.Status.Phase)
 		}
+
 		c.api.listErr = nil
 		c.until(v1alpha1.MigrationRolledBack)
 	})
@@ -212,6 +219,7 @@ func TestMigrations_ChecksPVCAgainBeforeItsTransfer(t *testing.T) {
 		if len(c.api.items) > 0 || !strings.Contains(c.mg.Status.Message, "PVC uploads cannot move to west: it is not bound") {
 			t.Fatalf("transfers %+v, message %q", c.api.items, c.mg.Status.Message)
 		}
+
 		c.pvc.Status.Phase = corev1.ClaimBound
 		c.run(10)
 		if len(c.api.items) != 1 {
@@ -252,6 +260,7 @@ func TestMigrations_DeletedAbortsUncommittedTransfers(t *testing.T) {
 				if !c.m.needsTransferWatch(t.Context(), nil) {
 					t.Error("a new process does not watch the transfer")
 				}
+
 				c.m.reconcileAll(t.Context(), nil)
 				if c.api.items[0].Spec.Abort != aborted {
 					t.Errorf("%s: abort = %t", phase, !aborted)

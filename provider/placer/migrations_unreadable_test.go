@@ -27,11 +27,13 @@ func TestPauseIfUnreadable(t *testing.T) {
 			if err := v1alpha1.SetUnreadable(mg, map[string]string{"spec.gate.soak": "is wrong"}); err != nil {
 				t.Fatal(err)
 			}
+
 			var placements []migration.WorkloadPlacement
 			mg.Status, placements = migration.Advance(pauseIfUnreadable(mg), migration.View{}, now)
 			if mg.Status.Phase != v1alpha1.MigrationPaused || len(placements) > 0 || mg.Status.Share != row.status.Share || mg.Spec.Paused {
 				t.Errorf("it does not pause: %+v, %d desired placements", mg.Status, len(placements))
 			}
+
 			mg.Annotations = nil
 			if fixed, _ := migration.Advance(pauseIfUnreadable(mg), migration.View{}, now); fixed.Phase != row.fixed {
 				t.Errorf("phase after the fix = %s", fixed.Phase)

@@ -41,9 +41,11 @@ func (m *migrationController) pvcsByNamespace(all []*v1alpha1.Migration) map[str
 			out[mg.Namespace] = nil
 		}
 	}
+
 	if len(out) == 0 || m.cfg.Storage == nil {
 		return nil
 	}
+
 	for _, pvc := range m.cfg.Storage.AllPVCs() {
 		if list, needed := out[pvc.Namespace]; needed {
 			out[pvc.Namespace] = append(list, pvc)
@@ -62,6 +64,7 @@ func (m *migrationController) volumeView(mg *v1alpha1.Migration, pass migrationP
 	for _, w := range mg.Status.Workloads {
 		v.Mounts[w.WorkloadName] = m.caches.Mounts(mg.Namespace, w.WorkloadName)
 	}
+
 	for name, r := range m.transfers.refusals {
 		v.Refused[name] = r.why
 	}
@@ -86,6 +89,7 @@ func (m *migrationController) advance(ctx context.Context, mg *v1alpha1.Migratio
 		m.checkFailed(ctx, mg, err)
 		return *mg.Status.DeepCopy(), nil
 	}
+
 	return migration.Advance(mg, *view, now)
 }
 
@@ -101,14 +105,17 @@ func (m *migrationController) refreshVolumes(ctx context.Context, mg *v1alpha1.M
 			return fmt.Errorf("list volumetransfers: %w", err)
 		}
 	}
+
 	pvcs, err := m.cfg.Client.CoreV1().PersistentVolumeClaims(mg.Namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return fmt.Errorf("list PVCs of %s: %w", mg.Namespace, err)
 	}
+
 	pvs, err := m.readPVs(ctx, pvcs.Items)
 	if err != nil {
 		return err
 	}
+
 	v.Transfers = transfersOf(mg, byMigration(pointers(transfers)))
 	v.PVCs = migration.Locate(pointers(pvcs.Items), &volumes.Snapshot{PVs: pointers(pvs)})
 	return nil
@@ -133,6 +140,7 @@ func (m *migrationController) readVolumes(ctx context.Context, namespace string,
 			return nil, fmt.Errorf("get PVC %s/%s: %w", namespace, name, err)
 		}
 	}
+
 	var err error
 	s.PVs, err = m.readPVs(ctx, s.PVCs)
 	return s, err
@@ -145,6 +153,7 @@ func (m *migrationController) readPVs(ctx context.Context, pvcs []corev1.Persist
 		if name == "" {
 			continue
 		}
+
 		pv, err := m.cfg.Client.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{})
 		if err == nil {
 			out = append(out, *pv)
@@ -152,6 +161,7 @@ func (m *migrationController) readPVs(ctx context.Context, pvcs []corev1.Persist
 			return nil, fmt.Errorf("get PersistentVolume %s: %w", name, err)
 		}
 	}
+
 	return out, nil
 }
 
@@ -161,16 +171,19 @@ func (m *migrationController) readRoutes(ctx context.Context, s *migration.Stora
 	if err != nil {
 		return fmt.Errorf("list storageclasses: %w", err)
 	}
+
 	peerings, err := m.peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return fmt.Errorf("list peerings: %w", err)
 	}
+
 	s.Classes = classes.Items
 	s.Peerings = peerings.Items
 	s.Disabled = !m.cfg.Transfers
 	if s.Disabled {
 		return nil
 	}
+
 	transfers, err := m.transfers.client.List(ctx, metav1.ListOptions{})
 	s.Disabled = isUnavailable(err)
 	if s.Disabled {
@@ -179,6 +192,7 @@ func (m *migrationController) readRoutes(ctx context.Context, s *migration.Stora
 	if err != nil {
 		return fmt.Errorf("list volumetransfers: %w", err)
 	}
+
 	s.Transfers = transfers.Items
 	return nil
 }
@@ -193,9 +207,11 @@ func (m *migrationController) assignments(ctx context.Context, mg *v1alpha1.Migr
 			live[a.Pod.UID] = m.liveVerdict(ctx, a.Pod)
 		}
 	}
+
 	if len(live) == 0 {
 		return cached
 	}
+
 	return migration.AssignWithVolumes(mg, workloads, set, func(pod *corev1.Pod) volumes.Verdict {
 		if v, read := live[pod.UID]; read {
 			return v

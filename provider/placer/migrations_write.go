@@ -43,6 +43,7 @@ func (m *migrationController) recordEvents(before, after *v1alpha1.Migration, vi
 			m.cfg.Events.Event(ref, corev1.EventTypeWarning, "Careful", warning)
 		}
 	}
+
 	gate := meta.FindStatusCondition(after.Status.Conditions, v1alpha1.ConditionGateHolds)
 	old := meta.FindStatusCondition(before.Status.Conditions, v1alpha1.ConditionGateHolds)
 	if gate != nil && gate.Status != metav1.ConditionUnknown && (old == nil || old.Message != gate.Message) {
@@ -55,6 +56,7 @@ func (m *migrationController) recordEvents(before, after *v1alpha1.Migration, vi
 		migrationGatesTotal.WithLabelValues(gateVerdictLabel(gate.Status)).Inc()
 		m.cfg.Events.Event(ref, kind, reason, gate.Message)
 	}
+
 	if before.Status.Phase != after.Status.Phase || before.Status.Step != after.Status.Step {
 		migrationTransitionsTotal.WithLabelValues(string(after.Status.Phase)).Inc()
 		m.cfg.Events.Event(ref, eventType(after.Status), string(after.Status.Phase), after.Status.Message)
@@ -78,16 +80,19 @@ func (m *migrationController) check(ctx context.Context, mg *v1alpha1.Migration)
 	if at, ok := m.checkFailedAt[mg.UID]; ok && now.Sub(at) < checkRetryDelay {
 		return nil
 	}
+
 	// Policies has a cache of its own, and knows the data residency rules of a namespace only once it has seen a
 	// Migration there.
 	if m.cfg.Policies.Set(mg.Namespace).Empty() {
 		return nil
 	}
+
 	in, err := m.checkInput(ctx, mg)
 	if err != nil {
 		m.checkFailed(ctx, mg, err)
 		return nil
 	}
+
 	v := migration.Check(in)
 	if m.cfg.Unsteered != "" {
 		v.Refusals = append(v.Refusals, m.cfg.Unsteered)
@@ -98,6 +103,7 @@ func (m *migrationController) check(ctx context.Context, mg *v1alpha1.Migration)
 	if ctx.Err() != nil {
 		return nil // a canceled probe proves nothing
 	}
+
 	return &v
 }
 

@@ -61,14 +61,17 @@ func (m *mover) release(ctx context.Context, move placement.Move) error {
 	if move.Moving == nil {
 		return fmt.Errorf("release pod %s/%s: Move.Moving is nil", move.Pod.Namespace, move.Pod.Name)
 	}
+
 	owner := metav1.GetControllerOfNoCopy(move.Pod)
 	if owner == nil {
 		return nil // already released
 	}
+
 	moving, err := json.Marshal(move.Moving)
 	if err != nil {
 		return fmt.Errorf("release pod %s/%s: %w", move.Pod.Namespace, move.Pod.Name, err)
 	}
+
 	patched, err := m.patch(ctx, move.Pod, metadataPatch{
 		Labels: map[string]*string{
 			appsv1.DefaultDeploymentUniqueLabelKey: new(move.Moving.Hash + placement.MovingSuffix),
@@ -84,6 +87,7 @@ func (m *mover) release(ctx context.Context, move placement.Move) error {
 		m.events.Event(move.Pod, corev1.EventTypeNormal, ReasonMoving,
 			fmt.Sprintf("The pod moves to %s, and is evicted once its replacement is Ready. %s", describePlace(move.Moving.To), move.Why))
 	}
+
 	return err
 }
 
@@ -94,6 +98,7 @@ func (m *mover) restore(ctx context.Context, move placement.Move) error {
 	if !released {
 		return nil
 	}
+
 	if move.Instead != nil && move.Instead.Annotations[corev1.PodDeletionCost] != surplusDeletionCost {
 		_, err := m.patch(ctx, move.Instead,
 			metadataPatch{Annotations: map[string]*string{corev1.PodDeletionCost: new(surplusDeletionCost)}})
@@ -101,6 +106,7 @@ func (m *mover) restore(ctx context.Context, move placement.Move) error {
 			return err
 		}
 	}
+
 	patched, err := m.patch(ctx, move.Pod, metadataPatch{
 		Labels:      map[string]*string{appsv1.DefaultDeploymentUniqueLabelKey: &hash, v1alpha1.LabelMoving: nil},
 		Annotations: map[string]*string{v1alpha1.AnnotationMoving: nil, v1alpha1.AnnotationPlacement: new(move.Why)},
@@ -123,6 +129,7 @@ func (m *mover) evict(ctx context.Context, move placement.Move) (refused bool, e
 	if err != nil {
 		return false, fmt.Errorf("get pod %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
+
 	err = eviction.Evict(ctx, m.client, pod, &metav1.Preconditions{UID: &current.UID, ResourceVersion: &current.ResourceVersion})
 	switch {
 	case err == nil && pod.Labels[v1alpha1.LabelMoving] != "":
@@ -137,6 +144,7 @@ func (m *mover) evict(ctx context.Context, move placement.Move) (refused bool, e
 	case apierrors.IsNotFound(err):
 		return false, nil
 	}
+
 	return false, fmt.Errorf("evict pod %s/%s: %w", pod.Namespace, pod.Name, err)
 }
 
@@ -160,6 +168,7 @@ func (m *mover) patch(ctx context.Context, pod *corev1.Pod, meta metadataPatch) 
 	if err != nil {
 		return false, fmt.Errorf("patch pod %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
+
 	_, err = m.client.CoreV1().Pods(pod.Namespace).Patch(ctx, pod.Name, types.MergePatchType, body,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	if isGone(err) {

@@ -43,6 +43,7 @@ func recordPodWrites(client *fake.Clientset, err error) *[]string {
 		default:
 			return false, nil, nil
 		}
+
 		return true, &corev1.Pod{}, err
 	})
 	return &log
@@ -73,6 +74,7 @@ func TestMover_Move(t *testing.T) {
 	other := starting(withHash(cachedPod("web-1", "", web), "1a"))
 	marked := other.DeepCopy()
 	marked.Annotations = map[string]string{corev1.PodDeletionCost: surplusDeletionCost}
+
 	moving := &placement.Moving{
 		Controller: "web-1a", Hash: "1a", To: "west", Why: "Step 1.", At: time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC),
 	}
@@ -128,6 +130,7 @@ func TestMover_Move(t *testing.T) {
 			if row.current != nil {
 				stored = row.current.DeepCopy()
 			}
+
 			stored.ResourceVersion = "8"
 			client := informertest.NewClientset(stored)
 			events := record.NewFakeRecorder(10)
@@ -188,6 +191,7 @@ func TestMover_APIErrors(t *testing.T) {
 			}
 		})
 	}
+
 	if _, err := NewMover(informertest.NewClientset(), record.NewFakeRecorder(1)).Move(t.Context(),
 		placement.Move{Pod: &corev1.Pod{}}); err == nil {
 		t.Error("no error for a move without a kind")
@@ -227,10 +231,12 @@ func TestSweep(t *testing.T) {
 					time.Now()); err != nil || refused != row.wantRetry {
 					t.Fatalf("refused %v, %v", refused, err)
 				}
+
 				var evicted []string
 				for _, line := range *writes {
 					evicted = append(evicted, strings.Split(line, " uid ")[0])
 				}
+
 				slices.Sort(evicted)
 				if diff := cmp.Diff(row.want, evicted); diff != "" {
 					t.Errorf("writes (-want +got):\n%s", diff)

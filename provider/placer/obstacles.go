@@ -59,12 +59,15 @@ func (o *checkedMover) check(ctx context.Context, m placement.Move) bool {
 		o.cfg.Log.Debug("cannot check PodDisruptionBudgets and quotas", zap.String("namespace", m.Pod.Namespace),
 			zap.String("name", m.Pod.Name), zap.Error(err))
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if why == "" {
 		delete(o.blocked, m.Pod.UID)
 		return false
 	}
+
 	o.blocked[m.Pod.UID] = obstacle{m, why, o.cfg.Clock.Now()}
 	return true
 }
@@ -74,6 +77,7 @@ func (o *checkedMover) findObstacle(ctx context.Context, m placement.Move) (stri
 	if err != nil {
 		return "", err
 	}
+
 	var quotas []corev1.ResourceQuota
 	if m.Kind == placement.Release {
 		list, err := o.cfg.Client.CoreV1().ResourceQuotas(m.Pod.Namespace).List(ctx, metav1.ListOptions{})
@@ -101,6 +105,7 @@ func (o *checkedMover) recheck(ctx context.Context, pods []*corev1.Pod) (next ti
 	if o == nil {
 		return time.Time{}
 	}
+
 	now := o.cfg.Clock.Now()
 	var due []placement.Move
 	o.mu.Lock()
@@ -119,11 +124,14 @@ func (o *checkedMover) recheck(ctx context.Context, pods []*corev1.Pod) (next ti
 		o.blocked = remaining
 	}
 	o.mu.Unlock()
+
 	for _, m := range due {
 		o.check(ctx, m)
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for _, known := range o.blocked {
 		if at := known.checkedAt.Add(obstacleRecheckInterval); next.IsZero() || at.Before(next) {
 			next = at

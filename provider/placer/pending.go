@@ -45,8 +45,10 @@ func (p *Placer) watchPending(ctx context.Context, needed *notifier) {
 			}
 		},
 	})
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { pods.Run(ctx) })
 	for {
 		select {
@@ -54,11 +56,13 @@ func (p *Placer) watchPending(ctx context.Context, needed *notifier) {
 			return
 		case <-waiting.ch:
 		}
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-p.cfg.Clock.After(waitingPollInterval):
 		}
+
 		if anyWaits, overdue := p.findWaiting(pods.List()); p.canHelp(ctx, overdue) {
 			needed.notify()
 		} else if anyWaits {
@@ -78,6 +82,7 @@ func needsPlacer(set policy.Set, pod *corev1.Pod) bool {
 	if !set.PeersOnly(pod) {
 		return isUnschedulable(pod) && podaffinity.NeedsBinding(pod)
 	}
+
 	v := set.Volumes(pod)
 	return v.HomeOnly() || (v.Peer != "" && isUnschedulable(pod))
 }
@@ -116,6 +121,7 @@ func (p *Placer) canHelp(ctx context.Context, waiting []*corev1.Pod) bool {
 	}) {
 		return true
 	}
+
 	nodes, err := p.cfg.Client.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer, ResourceVersion: "0"})
 	if err != nil {
 		if ctx.Err() == nil {
@@ -123,6 +129,7 @@ func (p *Placer) canHelp(ctx context.Context, waiting []*corev1.Pod) bool {
 		}
 		return false
 	}
+
 	for _, pod := range waiting {
 		set := p.cfg.Policies.Set(pod.Namespace)
 		for i := range nodes.Items {
@@ -133,5 +140,6 @@ func (p *Placer) canHelp(ctx context.Context, waiting []*corev1.Pod) bool {
 			}
 		}
 	}
+
 	return false
 }

@@ -82,6 +82,7 @@ func New(cfg Config) (*Placer, error) {
 	if cfg.Closed == nil {
 		cfg.Closed = func(string) string { return "" }
 	}
+
 	policies, err := client.NewPolicies(cfg.REST)
 	if err != nil {
 		return nil, err
@@ -100,12 +101,14 @@ func (p *Placer) Run(ctx context.Context) {
 	if !needed {
 		return
 	}
+
 	b := newBurstController(p.cfg, p.client)
 	caches := NewCaches(p.cfg.Client, b.changed.notify)
 	mover := newCheckedMover(p.cfg, NewMover(p.cfg.Client, p.cfg.Events))
 	b.caches = caches
 	b.mover = mover
 	b.obstacles = mover
+
 	m := newMigrationController(p.cfg, caches, mover)
 	m.obstacleFor = mover.reasonFor
 	if p.cfg.OnVolumeChange != nil {
@@ -114,6 +117,7 @@ func (p *Placer) Run(ctx context.Context) {
 			m.wake()
 		})
 	}
+
 	monitor := &reachabilityMonitor{cfg: p.cfg, caches: caches, load: m.loadNetwork, changed: b.changed.notify}
 	m.reachability = monitor
 	b.statuses.reachability = monitor
@@ -127,8 +131,10 @@ func (p *Placer) Run(ctx context.Context) {
 func (p *Placer) waitUntilNeeded(ctx context.Context, changed *notifier) bool {
 	var watching sync.WaitGroup
 	defer watching.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	needed := newNotifier()
 	watchPending := sync.OnceFunc(func() { watching.Go(func() { p.watchPending(ctx, needed) }) })
 	listed := false
@@ -141,6 +147,7 @@ func (p *Placer) waitUntilNeeded(ctx context.Context, changed *notifier) bool {
 			if len(sets) > 0 {
 				watchPending()
 			}
+
 			if !listed {
 				unfinished, err := hasUnfinishedPods(ctx, p.cfg.Client)
 				if err != nil && ctx.Err() == nil {
@@ -152,10 +159,12 @@ func (p *Placer) waitUntilNeeded(ctx context.Context, changed *notifier) bool {
 				listed = err == nil
 			}
 		}
+
 		var retry <-chan time.Time
 		if !listed {
 			retry = p.cfg.Clock.After(pollInterval)
 		}
+
 		select {
 		case <-ctx.Done():
 			return false

@@ -24,6 +24,7 @@ func TestPlacer_StartsWhenNeeded(t *testing.T) {
 	never.Spec.When = v1alpha1.OffloadNever
 	released := webPod("moving")
 	released.Labels[v1alpha1.LabelMoving] = "uid"
+
 	for name, row := range map[string]struct {
 		policy *v1alpha1.OffloadPolicy // may be nil
 		pods   []runtime.Object
@@ -42,16 +43,19 @@ func TestPlacer_StartsWhenNeeded(t *testing.T) {
 				if row.policy != nil {
 					policies.sets["shop"] = policy.NewSet([]*v1alpha1.OffloadPolicy{row.policy}, nil)
 				}
+
 				client := informertest.NewClientset(row.pods...)
 				failures := 2
 				client.PrependReactor("list", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
 					failures--
 					return failures >= 0, &corev1.PodList{}, errors.New("no answer")
 				})
+
 				p, err := New(Config{Client: client, REST: &rest.Config{}, Policies: policies, Log: zap.NewNop()})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				changed := newNotifier()
 				started := make(chan bool, 1)
 				go func() { started <- p.waitUntilNeeded(t.Context(), changed) }()
@@ -59,6 +63,7 @@ func TestPlacer_StartsWhenNeeded(t *testing.T) {
 				if len(client.Actions()) != 0 {
 					t.Error("listed pods before the policies have synced")
 				}
+
 				policies.unsynced.Store(false)
 				<-time.After(5 * pollInterval)
 				before := len(client.Actions())
@@ -66,6 +71,7 @@ func TestPlacer_StartsWhenNeeded(t *testing.T) {
 				if len(client.Actions()) != before {
 					t.Error("keeps listing pods")
 				}
+
 				select {
 				case <-started:
 					if !row.starts {
@@ -76,6 +82,7 @@ func TestPlacer_StartsWhenNeeded(t *testing.T) {
 						t.Error("did not start")
 					}
 				}
+
 				if !row.starts {
 					policies.sets = map[string]policy.Set{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{burstPolicy()}, nil)}
 					changed.notify()

@@ -45,6 +45,7 @@ func TestPatches_Pools(t *testing.T) {
 	overThreshold := d
 	restricted.Restrict = true
 	overThreshold.Reason = placement.ReasonOverThreshold
+
 	for name, row := range map[string]struct {
 		patch    podPatch
 		selector string
@@ -62,6 +63,7 @@ func TestPatches_Pools(t *testing.T) {
 			}
 		})
 	}
+
 	if got := overflowPatch(d, now).Metadata.Annotations[v1alpha1.AnnotationBurst]; got != "west/gpu=2026-01-02T15:04:05Z" {
 		t.Errorf("burst annotation = %q", got)
 	}
@@ -88,6 +90,7 @@ func TestBursts_PeerSelectorAppliesToEachNode(t *testing.T) {
 			{Selector: &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelPool: "spot"}}}, {Name: "east"},
 		}
 	})
+
 	w.caches.nodes = append(w.caches.nodes, poolNode("spillway-west.spot", "west", "spot"), poolNode("spillway-east.gpu", "east", "gpu"))
 	w.reconcile(t.Context())
 	want := []placement.Peer{{Name: "west", Weight: 1, Nodes: []string{"spillway-west.spot"}}, {Name: "east", Weight: 1}}
@@ -101,15 +104,18 @@ func TestBursts_TakeBack(t *testing.T) {
 	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) { p.Spec.When = v1alpha1.OffloadAlways }, pod, webPod("runs", runsOn("spillway-west")))
 	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.TakeBack, Peer: "west", Message: "east has capacity"}}
 	w.reconcile(t.Context())
+
 	waits := w.lastInput.Pods[0]
 	runs := w.lastInput.Pods[1]
 	if !waits.Steered || !waits.PeersOnly || runs.Steered {
 		t.Errorf("the waiting pod: steered %t, peers only %t; the running pod: steered %t", waits.Steered, waits.PeersOnly, runs.Steered)
 	}
+
 	want := []string{`web-1 {"metadata":{"uid":"uid-web-1","resourceVersion":"7","annotations":{"spillway.dev/take-back":"East has capacity"}}}`}
 	if diff := cmp.Diff(want, slices.Concat(w.patches(), w.drainEvents())); diff != "" {
 		t.Errorf("patches and Events (-want +got):\n%s", diff)
 	}
+
 	seen := pod.DeepCopy()
 	seen.ResourceVersion = "8"
 	seen.Annotations = map[string]string{v1alpha1.AnnotationTakeBack: "East has capacity"}
@@ -129,6 +135,7 @@ func TestTrim_KeepsWhatPoolsNeed(t *testing.T) {
 	if n.Annotations[v1alpha1.AnnotationCapacity] != capacity || sameNode(n, node("spillway-west", "west")) {
 		t.Error("the capacity of a pool is dropped, or its change is ignored")
 	}
+
 	pod := webPod("p", waitsInPeer(v1alpha1.ReasonTwinRefused))
 	pod.Annotations = map[string]string{v1alpha1.AnnotationTakeBack: "why"}
 	pod.Status.StartTime = new(metav1.Now())
@@ -138,12 +145,14 @@ func TestTrim_KeepsWhatPoolsNeed(t *testing.T) {
 	pod.Spec.SchedulingGroup = &corev1.PodSchedulingGroup{PodGroupName: new("train")}
 	pod.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
 		PreferredDuringSchedulingIgnoredDuringExecution: []corev1.PreferredSchedulingTerm{{Weight: 1}}}}
+
 	trimmed := pod.DeepCopy()
 	trimPod(trimmed)
 	trimmed.Status.Message = ""
 	if diff := cmp.Diff(pod, trimmed); diff != "" {
 		t.Errorf("trimmed pod (-want +got):\n%s", diff)
 	}
+
 	trimmed.Status.StartTime = nil
 	if samePod(pod, trimmed) {
 		t.Error("the start of a pod is ignored")
@@ -177,12 +186,14 @@ func TestPlacer_StartsForPodsThatKeepWaiting(t *testing.T) {
 				rule.Spec.When = row.when
 				rule.Spec.Peers = []v1alpha1.PeerChoice{{Name: "west"}}
 				pod.Status.Conditions[0].LastTransitionTime = metav1.Now()
+
 				client := informertest.NewClientset(pod, node("spillway-west", "west"), node("home-1", ""))
 				p, err := New(Config{Client: client, REST: &rest.Config{}, Log: zap.NewNop(),
 					Policies: &fakePolicies{sets: map[string]policy.Set{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{rule}, nil)}}})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				started := make(chan bool, 1)
 				go func() { started <- p.waitUntilNeeded(t.Context(), newNotifier()) }()
 				<-time.After(waitingGrace - time.Second)
@@ -192,10 +203,12 @@ func TestPlacer_StartsForPodsThatKeepWaiting(t *testing.T) {
 				if row.deleted {
 					err = client.CoreV1().Pods("shop").Delete(t.Context(), pod.Name, metav1.DeleteOptions{})
 				}
+
 				<-time.After(time.Minute)
 				if row.laterNode != nil {
 					_, err = client.CoreV1().Nodes().Create(t.Context(), row.laterNode, metav1.CreateOptions{})
 				}
+
 				<-time.After(time.Minute)
 				if err != nil || (len(started) == 1) != row.starts {
 					t.Errorf("started: %t, want %t; error %v", len(started) == 1, row.starts, err)

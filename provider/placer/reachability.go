@@ -86,11 +86,13 @@ func (r *reachabilityMonitor) sync(ctx context.Context) {
 	if owners.Equal(r.checked) && r.cfg.Clock.Since(r.checkedAt) < reachabilityResyncInterval {
 		return
 	}
+
 	r.checked = owners
 	r.checkedAt = r.cfg.Clock.Now()
 	for _, g := range groups {
 		namespaces.Insert(g.owner.Namespace)
 	}
+
 	var network *reachability.Snapshot
 	if len(groups) > 0 {
 		var err error
@@ -101,6 +103,7 @@ func (r *reachabilityMonitor) sync(ctx context.Context) {
 			return
 		}
 	}
+
 	if warning := network.Incomplete(); warning != "" && warning != r.incomplete {
 		r.cfg.Log.Warn("load balancers and network policies checked in part", zap.String("reason", warning))
 		r.incomplete = warning
@@ -116,15 +119,18 @@ func (r *reachabilityMonitor) publish(network *reachability.Snapshot, groups map
 			messages[uid] = "pods lose traffic in a peer: " + reachability.Summarize(blocking)
 		}
 	}
+
 	r.mu.Lock()
 	previous := r.messages
 	r.messages = messages
 	r.mu.Unlock()
+
 	for uid, message := range messages {
 		if message != previous[uid] {
 			r.cfg.Events.Event(&groups[uid].owner, corev1.EventTypeWarning, v1alpha1.ReasonUnreachableInPeer, message)
 		}
 	}
+
 	if previous == nil || !maps.Equal(previous, messages) {
 		r.changed()
 	}
@@ -136,8 +142,10 @@ func (r *reachabilityMonitor) updateCondition(conditions *[]metav1.Condition, ow
 	if r == nil {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if message, ok := r.messages[owner.GetUID()]; ok {
 		meta.SetStatusCondition(conditions, metav1.Condition{
 			Type: v1alpha1.ConditionReachable, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonUnreachableInPeer, Message: message,
@@ -162,17 +170,20 @@ func groupPods(governed map[string]policy.Set, pods []*corev1.Pod, nodes []*core
 		g.pods = append(g.pods, pod)
 		return g
 	}
+
 	for _, pod := range pods {
 		set, ok := governed[pod.Namespace]
 		if !ok || placement.IsInactive(pod) || isPinnedToNode(pod) {
 			continue
 		}
+
 		if course, ok := set.MigrationPlacement(pod); ok {
 			to := course.Migration.Spec.To.Peer
 			if to != "" && (course.Divided || course.Place == to) && !slices.Contains(course.Migration.Status.Unpeered, to) {
 				add(v1alpha1.MigrationKind, course.Migration, pod).peers = []string{to}
 			}
 		}
+
 		if p := set.For(pod.Labels); p != nil && p.Spec.When == v1alpha1.OffloadBurst {
 			if g := add(v1alpha1.OffloadPolicyKind, p, pod); len(g.pods) == 1 {
 				for _, chosen := range set.MatchingPeers(p.Name, places) {
@@ -181,5 +192,6 @@ func groupPods(governed map[string]policy.Set, pods []*corev1.Pod, nodes []*core
 			}
 		}
 	}
+
 	return groups
 }

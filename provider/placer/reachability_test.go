@@ -57,6 +57,7 @@ func TestMigrations_UnreachableAfterStart(t *testing.T) {
 		c.restart()
 		monitor := &reachabilityMonitor{cfg: c.m.cfg, caches: c, load: c.network.Load, changed: func() {}}
 		c.m.reachability = monitor
+
 		expect := func(unreachable bool) {
 			t.Helper()
 			monitor.cfg.Policies = &fakePolicies{sets: map[string]policy.Set{"shop": c.rules(c.mg)}}
@@ -67,6 +68,7 @@ func TestMigrations_UnreachableAfterStart(t *testing.T) {
 				t.Errorf("conditions are %+v, want unreachable: %t", c.mg.Status.Conditions, unreachable)
 			}
 		}
+
 		expect(true)
 		c.until(v1alpha1.MigrationCompleted)
 		expect(true)
@@ -85,32 +87,38 @@ func TestBursts_Unreachable(t *testing.T) {
 	api := &reachabilitytest.API{Objects: []string{reachabilitytest.NEGService}}
 	monitor := &reachabilityMonitor{cfg: w.cfg, caches: w.caches, load: api.Load, changed: w.changed.notify}
 	w.statuses.reachability = monitor
+
 	resync := func() *metav1.Condition {
 		w.clock.Step(reachabilityResyncInterval)
 		monitor.sync(t.Context())
 		w.reconcile(t.Context())
 		return meta.FindStatusCondition(w.status.applied[len(w.status.applied)-1], v1alpha1.ConditionReachable)
 	}
+
 	c := resync()
 	events := w.drainEvents()
 	if c == nil || !strings.Contains(c.Message, "Service web") || len(events) != 1 {
 		t.Fatalf("before the burst: condition %v, Events %q", c, events)
 	}
+
 	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west"}}
 	resync()
 	if len(w.patches()) != 1 {
 		t.Error("the pod did not overflow")
 	}
+
 	api.Objects = nil
 	monitor.sync(t.Context())
 	if len(monitor.messages) != 1 {
 		t.Error("checked again before the resync interval")
 	}
+
 	api.Errors = map[string]int{servicesPath: http.StatusInternalServerError}
 	resync()
 	if len(w.status.applied) != 1 {
 		t.Errorf("a repeated or failed check changed the status: %v", w.status.applied)
 	}
+
 	api.Errors = nil
 	if c := resync(); c != nil {
 		t.Errorf("without the load balancer, the condition is %v", c)

@@ -23,6 +23,7 @@ func restricted(set policy.Set, selector string) policy.Set {
 	if selector != "" {
 		ns.Annotations = map[string]string{residency.Annotation: selector}
 	}
+
 	var peerings []*v1alpha1.Peering
 	for _, name := range []string{"west", "east"} {
 		peerings = append(peerings, &v1alpha1.Peering{
@@ -73,6 +74,7 @@ func TestBursts_Residency(t *testing.T) {
 				n.Status.Allocatable = corev1.ResourceList{corev1.ResourcePods: resource.MustParse("110")}
 				n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 			}
+
 			w.reconcile(t.Context())
 			if patches := strings.Join(w.patches(), "\n"); strings.Contains(patches, "tolerations") != row.overflows {
 				t.Errorf("patches: %s", patches)
@@ -125,6 +127,7 @@ func TestMigrations_PauseWhileExcluded(t *testing.T) {
 				c.m.reconcileAll(t.Context(), []*v1alpha1.Migration{c.mg})
 				c.clock.Step(time.Second)
 			}
+
 			c.restrict(selector) // one pod is released, and its replacement is gated
 			c.expectStalled(v1alpha1.MigrationPaused, residency.Annotation)
 			c.expect(4, 0, 1)
@@ -143,6 +146,7 @@ func TestMigrations_PauseForDisabledSecret(t *testing.T) {
 		for _, pod := range c.pods {
 			needsKeys(pod)
 		}
+
 		c.restrict("")
 		c.expectStalled(v1alpha1.MigrationPaused, "needs secret keys")
 		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
@@ -158,12 +162,14 @@ func TestMigrations_AwayFromExcludedPeer(t *testing.T) {
 			pod.Spec.NodeName = "node-west"
 			pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: "west"}
 		}
+
 		c.restrict("region=eu")
 		c.until(v1alpha1.MigrationCompleted)
 		c.expect(2, 0, 2)
 		if events := c.drainEvents(); !strings.Contains(events, "cannot be rolled back to west") {
 			t.Errorf("Events: %s", events)
 		}
+
 		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
 		c.expectStalled(v1alpha1.MigrationRollingBack, "the rollback is paused")
 		c.restrict("region=us")

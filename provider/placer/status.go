@@ -58,15 +58,18 @@ func (s *statusWriter) write(ctx context.Context, p *v1alpha1.OffloadPolicy, des
 		}
 		last.conditions = ownedConditions(current.Status.Conditions)
 	}
+
 	next := slices.Clone(last.conditions)
 	for _, c := range desired {
 		c.ObservedGeneration = p.Generation
 		c.LastTransitionTime = metav1.NewTime(now.Truncate(time.Second))
 		meta.SetStatusCondition(&next, c)
 	}
+
 	if meta.FindStatusCondition(desired, v1alpha1.ConditionPodsPlaced) == nil {
 		meta.RemoveStatusCondition(&next, v1alpha1.ConditionPodsPlaced)
 	}
+
 	s.reachability.updateCondition(&next, p)
 	if apiequality.Semantic.DeepEqual(last.conditions, next) {
 		s.written[p.UID] = appliedStatus{conditions: next, at: last.at}
@@ -78,6 +81,7 @@ func (s *statusWriter) write(ctx context.Context, p *v1alpha1.OffloadPolicy, des
 	if err := s.apply(ctx, p, next); err != nil {
 		return time.Time{}, err
 	}
+
 	s.written[p.UID] = appliedStatus{conditions: next, at: now}
 	return time.Time{}, nil
 }
@@ -105,6 +109,7 @@ func (s *statusWriter) apply(ctx context.Context, p *v1alpha1.OffloadPolicy, con
 	if err != nil {
 		return err
 	}
+
 	force := true
 	_, err = s.client(p.Namespace).Patch(ctx, p.Name, types.ApplyPatchType, body,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerBurst, Force: &force}, "status")
@@ -145,6 +150,7 @@ func burstConditions(s placement.State, closed string) []metav1.Condition {
 		Type: v1alpha1.ConditionBursting, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonAtHome,
 		Message: fmt.Sprintf("%s at home, none in peers", formatPodCount(s.Home)),
 	}
+
 	inPeers := 0
 	var perPeer []string
 	for _, peer := range slices.Sorted(maps.Keys(s.Peers)) {
@@ -153,6 +159,7 @@ func burstConditions(s placement.State, closed string) []metav1.Condition {
 			perPeer = append(perPeer, fmt.Sprintf("%s %d", peer, n))
 		}
 	}
+
 	if inPeers > 0 {
 		bursting.Status = metav1.ConditionTrue
 		bursting.Reason = v1alpha1.ReasonOverflowed
@@ -164,6 +171,7 @@ func burstConditions(s placement.State, closed string) []metav1.Condition {
 	if why := cmp.Or(closed, s.Waiting); why != "" && (s.Pending > 0 || closed != "") {
 		bursting.Message += ": " + why
 	}
+
 	conditions := []metav1.Condition{bursting, comingHomeCondition(s, inPeers)}
 	if s.Stalled > 0 {
 		conditions = append(conditions, metav1.Condition{
@@ -198,6 +206,7 @@ func comingHomeCondition(s placement.State, inPeers int) metav1.Condition {
 		c.Reason = v1alpha1.ReasonNothingToReturn
 		c.Message = "none of the pods in peers can come home: a pod must have overflowed, be running, have no PVC, and belong to a ReplicaSet or StatefulSet"
 	}
+
 	return c
 }
 

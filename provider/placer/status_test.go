@@ -73,6 +73,7 @@ func TestStatusWriter_WritesOnlyChanges(t *testing.T) {
 		}
 		return retryAt
 	}
+
 	write(placement.State{Home: 3}, now)
 	write(placement.State{Home: 3}, now.Add(time.Minute))
 	if len(server.applied) != 1 || server.gets != 1 || len(server.applied[0]) != 2 {
@@ -81,23 +82,28 @@ func TestStatusWriter_WritesOnlyChanges(t *testing.T) {
 	if c := server.applied[0][0]; !c.LastTransitionTime.Equal(&since) || c.ObservedGeneration != 3 {
 		t.Errorf("want lastTransitionTime %s, got %s; generation %d", since, c.LastTransitionTime, c.ObservedGeneration)
 	}
+
 	write(placement.State{Home: 4}, now.Add(time.Minute))
 	if retryAt := write(placement.State{Home: 5},
 		now.Add(time.Minute+minStatusInterval/2)); !retryAt.Equal(now.Add(time.Minute + minStatusInterval)) {
 		t.Errorf("a rate-limited write is retried at %s", retryAt)
 	}
+
 	write(placement.State{Home: 5}, now.Add(time.Minute+minStatusInterval))
 	if len(server.applied) != 3 {
 		t.Errorf("%d writes, want 3", len(server.applied))
 	}
+
 	for range 2 { // the policy no longer has when: Burst
 		if err := s.clear(t.Context(), p); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if len(server.applied) != 4 || len(server.applied[3]) != 0 {
 		t.Errorf("want one write that removes the conditions, got %v", server.applied[3:])
 	}
+
 	s.retain(nil)
 	if len(s.written) != 0 {
 		t.Error("the state of a deleted policy is kept")
@@ -105,6 +111,7 @@ func TestStatusWriter_WritesOnlyChanges(t *testing.T) {
 	if err := s.clear(t.Context(), p); err != nil || len(server.applied) != 4 {
 		t.Errorf("a policy that never burst is written: %v", err)
 	}
+
 	server.err = errRefused
 	if _, err := s.write(t.Context(), p, burstConditions(placement.State{Home: 9}, ""), now); err == nil {
 		t.Error("no error for a failed write")
@@ -127,6 +134,7 @@ func TestStatusWriter_ReportsAStallWhileItLasts(t *testing.T) {
 		if _, err := s.write(t.Context(), burstPolicy(), burstConditions(step.state, ""), time.Now()); err != nil {
 			t.Fatal(err)
 		}
+
 		server.conditions = server.applied[len(server.applied)-1]
 		var got string
 		if c := meta.FindStatusCondition(server.conditions, v1alpha1.ConditionPodsPlaced); c != nil {

@@ -23,6 +23,7 @@ func Sweep(ctx context.Context, caches *Caches, m Mover, isManaged func(placemen
 			errs = append(errs, err)
 		}
 	}
+
 	for _, pod := range caches.pods.Index(indexMoving, "") {
 		w, ok := caches.Of(pod)
 		key := name{w.Namespace, w.Kind, w.Name}
@@ -38,5 +39,6 @@ func Sweep(ctx context.Context, caches *Caches, m Mover, isManaged func(placemen
 			refused = refused || len(moves) == 0 // MinReady and the replacement timeout expire without an event
 		}
 	}
+
 	return refused, errors.Join(errs...)
 }

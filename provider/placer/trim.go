@@ -31,10 +31,12 @@ func trimMeta[T metav1.Object](o T) {
 		delete(a, corev1.LastAppliedConfigAnnotation)
 		o.SetAnnotations(a)
 	}
+
 	size := 0
 	for key, value := range o.GetAnnotations() {
 		size += len(key) + len(value)
 	}
+
 	if size > maxAnnotationBytes {
 		o.SetAnnotations(placementAnnotations(o.GetAnnotations()))
 	}
@@ -52,6 +54,7 @@ func placementAnnotations(all map[string]string) map[string]string {
 			remaining = remaining - size
 		}
 	}
+
 	return kept
 }
 
@@ -64,12 +67,15 @@ func trimPod(pod *corev1.Pod) {
 	for i, c := range pod.Spec.InitContainers {
 		pod.Spec.InitContainers[i] = trimContainer(c)
 	}
+
 	for i, c := range pod.Spec.Containers {
 		pod.Spec.Containers[i] = trimContainer(c)
 	}
+
 	if len(pod.Spec.Containers) > 0 {
 		pod.Spec.Containers[0].EnvFrom = references
 	}
+
 	pod.Spec.EphemeralContainers = nil
 	pod.Spec.HostAliases = nil
 	pod.Spec.DNSConfig = nil
@@ -94,6 +100,7 @@ func envReferences(spec *corev1.PodSpec) []corev1.EnvFromSource {
 			out = append(out, corev1.EnvFromSource{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: name}})
 		}
 	}
+
 	return out
 }
 
@@ -104,10 +111,12 @@ func trimContainer(c corev1.Container) corev1.Container {
 			ports = append(ports, p)
 		}
 	}
+
 	var mounts []corev1.VolumeMount
 	if i := slices.IndexFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return len(m.BindMountOptions) > 0 }); i >= 0 {
 		mounts = append(mounts, c.VolumeMounts[i]) // requires a node feature, as restart rules can
 	}
+
 	out := corev1.Container{
 		Name: c.Name, Image: c.Image, Resources: c.Resources, RestartPolicy: c.RestartPolicy, Ports: ports,
 		RestartPolicyRules: c.RestartPolicyRules, VolumeMounts: mounts, SecurityContext: c.SecurityContext,
@@ -118,6 +127,7 @@ func trimContainer(c corev1.Container) corev1.Container {
 		out.StartupProbe = c.StartupProbe
 		out.Lifecycle = c.Lifecycle
 	}
+
 	return out
 }
 

@@ -15,6 +15,7 @@ func TestTrim_KeepsNodeFeatures(t *testing.T) {
 	if c := pod.Spec.Containers[0]; len(c.RestartPolicyRules) != 1 || len(c.VolumeMounts) != 1 || c.VolumeMounts[0].Name != "noexec" {
 		t.Errorf("got container %+v, want its restart rule and the mount with options", c)
 	}
+
 	node := &corev1.Node{Status: corev1.NodeStatus{DeclaredFeatures: []string{"A"}}}
 	trimNode(node)
 	if sameNode(node, &corev1.Node{}) {

@@ -43,17 +43,20 @@ func TestPlacer_StartsForPendingPods(t *testing.T) {
 				client := informertest.NewClientset()
 				rule.Spec.When = row.when
 				set := policy.NewSet([]*v1alpha1.OffloadPolicy{rule}, nil).WithVolumes(&volumes.Snapshot{})
+
 				p, err := New(Config{Client: client, REST: &rest.Config{},
 					Policies: &fakePolicies{sets: map[string]policy.Set{"shop": set}}, Log: zap.NewNop()})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				started := make(chan bool, 1)
 				go func() { started <- p.waitUntilNeeded(t.Context(), newNotifier()) }()
 				synctest.Wait()
 				if _, err := client.CoreV1().Pods("shop").Create(t.Context(), row.pod, metav1.CreateOptions{}); err != nil {
 					t.Fatal(err)
 				}
+
 				synctest.Wait()
 				if (len(started) == 1) != row.starts {
 					t.Errorf("started: %t", !row.starts)
@@ -70,6 +73,7 @@ func TestMigrations_PauseForPVCThatCannotFollow(t *testing.T) {
 		for _, pod := range c.pods {
 			pod.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "uploads"}}}}
 		}
+
 		snapshot := &volumes.Snapshot{PVCs: []*corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop",
 			Name: "uploads"}}}}
 		c.rules = func(m *v1alpha1.Migration) policy.Set {

@@ -29,6 +29,7 @@ func (c *Caches) Of(pod *corev1.Pod) (placement.Workload, bool) {
 	if formerOwner := pod.Labels[v1alpha1.LabelMoving]; formerOwner != "" {
 		return c.workloadOfReplicaSet(types.UID(formerOwner))
 	}
+
 	owner := metav1.GetControllerOfNoCopy(pod)
 	switch {
 	case owner == nil:
@@ -40,6 +41,7 @@ func (c *Caches) Of(pod *corev1.Pod) (placement.Workload, bool) {
 			return c.statefulSet(set), true
 		}
 	}
+
 	return placement.Workload{}, false
 }
 
@@ -55,6 +57,7 @@ func (c *Caches) Find(namespace string, kind v1alpha1.WorkloadKind, name string)
 			return c.statefulSet(set), true
 		}
 	}
+
 	return placement.Workload{}, false
 }
 
@@ -68,6 +71,7 @@ func (c *Caches) workloadOfReplicaSet(uid types.UID) (placement.Workload, bool) 
 	if !ok {
 		return placement.Workload{}, false
 	}
+
 	owner := metav1.GetControllerOfNoCopy(rs)
 	if owner == nil || !isApps(owner, kindDeployment) {
 		return placement.Workload{
@@ -76,6 +80,7 @@ func (c *Caches) workloadOfReplicaSet(uid types.UID) (placement.Workload, bool) 
 			Pinned: selectsPeer(&rs.Spec.Template),
 		}, true
 	}
+
 	d, ok := c.deployments.Get(rs.Namespace, owner.Name)
 	if !ok || d.UID != owner.UID {
 		return placement.Workload{}, false
@@ -90,6 +95,7 @@ func (c *Caches) deployment(d *appsv1.Deployment) placement.Workload {
 		MinReady: time.Duration(d.Spec.MinReadySeconds) * time.Second,
 		Pinned:   selectsPeer(&d.Spec.Template),
 	}
+
 	for _, rs := range c.replicaSets.Index(indexOwner, string(d.UID)) {
 		w.Members = append(w.Members, c.membersOf(rs)...)
 		w.NoSurge = w.NoSurge || !selectsTemplateHash(rs)
@@ -119,10 +125,12 @@ func (c *Caches) membersOf(rs *appsv1.ReplicaSet) []placement.Member {
 	if !selectsTemplateHash(rs) {
 		return members
 	}
+
 	selector, err := metav1.LabelSelectorAsSelector(rs.Spec.Selector)
 	if err != nil {
 		return members // the API server rejects such a ReplicaSet
 	}
+
 	hash := rs.Spec.Selector.MatchLabels[appsv1.DefaultDeploymentUniqueLabelKey]
 	for _, pod := range c.pods.Index(indexOrphan, rs.Namespace+"/"+hash) {
 		if selector.Matches(labels.Set(pod.Labels)) {

@@ -19,6 +19,7 @@ func Budget(local *policyv1.PodDisruptionBudget, minAvailable int32, env Env) *p
 	if minAvailable <= 0 || local.Spec.Selector == nil || !isReflectedSelector(local.Spec.Selector) {
 		return nil
 	}
+
 	selector := local.Spec.Selector.DeepCopy()
 	selector.MatchExpressions = append(selector.MatchExpressions,
 		metav1.LabelSelectorRequirement{Key: v1alpha1.LabelHoldExpired, Operator: metav1.LabelSelectorOpDoesNotExist})
@@ -26,6 +27,7 @@ func Budget(local *policyv1.PodDisruptionBudget, minAvailable int32, env Env) *p
 		selector.MatchExpressions = append(selector.MatchExpressions,
 			metav1.LabelSelectorRequirement{Key: v1alpha1.LabelPool, Operator: metav1.LabelSelectorOpIn, Values: slices.Clone(pools)})
 	}
+
 	return &policyv1.PodDisruptionBudget{
 		ObjectMeta: twinMeta(&local.ObjectMeta, env),
 		Spec: policyv1.PodDisruptionBudgetSpec{

@@ -59,6 +59,7 @@ func desiredConditions(local, twin *corev1.Pod, phase corev1.PodPhase, observed 
 			list = append(list, *c)
 		}
 	}
+
 	for i := range twin.Status.Conditions {
 		kind := twin.Status.Conditions[i].Type
 		if !isKubeletCondition(kind) || Condition(list, kind) != nil {
@@ -68,6 +69,7 @@ func desiredConditions(local, twin *corev1.Pod, phase corev1.PodPhase, observed 
 			list = append(list, *c)
 		}
 	}
+
 	if pending != nil {
 		list = setCondition(list, *pending)
 	}
@@ -94,6 +96,7 @@ func mirroredCondition(local, twin *corev1.Pod, kind corev1.PodConditionType, ob
 	if remote == nil {
 		return nil
 	}
+
 	c := *remote
 	c.Message = LocalizeMessage(c.Message, twin.Namespace, local.Namespace)
 	if kind == corev1.PodReady && len(local.Spec.ReadinessGates) > 0 {
@@ -104,6 +107,7 @@ func mirroredCondition(local, twin *corev1.Pod, kind corev1.PodConditionType, ob
 		c.Status = corev1.ConditionFalse
 		c.Reason = "Pod" + string(twin.Status.Phase)
 	}
+
 	c.ObservedGeneration = conditionGeneration(local, kind, remote.ObservedGeneration, observed)
 	return &c
 }
@@ -126,6 +130,7 @@ func applyReadinessGates(local *corev1.Pod, ready corev1.PodCondition) corev1.Po
 	if ready.Status != corev1.ConditionTrue {
 		return ready
 	}
+
 	var missing []string
 	since := ready.LastTransitionTime
 	for _, gate := range local.Spec.ReadinessGates {
@@ -133,6 +138,7 @@ func applyReadinessGates(local *corev1.Pod, ready corev1.PodCondition) corev1.Po
 		if c != nil && since.Before(&c.LastTransitionTime) {
 			since = c.LastTransitionTime
 		}
+
 		if c == nil {
 			missing = append(missing, fmt.Sprintf("corresponding condition of pod readiness gate %q does not exist.", gate.ConditionType))
 		} else if c.Status != corev1.ConditionTrue {
@@ -140,11 +146,13 @@ func applyReadinessGates(local *corev1.Pod, ready corev1.PodCondition) corev1.Po
 				fmt.Sprintf("the status of pod readiness gate %q is not \"True\", but %v", gate.ConditionType, c.Status))
 		}
 	}
+
 	if len(missing) > 0 {
 		ready.Status = corev1.ConditionFalse
 		ready.Reason = reasonReadinessGatesNotReady
 		ready.Message = strings.Join(missing, ", ")
 	}
+
 	ready.LastTransitionTime = since
 	if old := podstatus.Condition(local, corev1.PodReady); old != nil && old.Status == ready.Status {
 		ready.LastTransitionTime = old.LastTransitionTime
@@ -160,6 +168,7 @@ func pendingCondition(local, twin *corev1.Pod, env Env) *corev1.PodCondition {
 		message := LocalizeMessage(why, twin.Namespace, local.Namespace)
 		return new(notOffloadedCondition(local, v1alpha1.ReasonTwinCannotStart, message, metav1.NewTime(now)))
 	}
+
 	remote := podstatus.Condition(twin, corev1.PodScheduled)
 	if remote == nil || remote.Status != corev1.ConditionFalse || remote.Reason != corev1.PodReasonUnschedulable {
 		return nil
@@ -167,6 +176,7 @@ func pendingCondition(local, twin *corev1.Pod, env Env) *corev1.PodCondition {
 	if now.IsZero() {
 		now = remote.LastTransitionTime.Time
 	}
+
 	message := env.ScaleUp + LocalizeMessage(remote.Message, twin.Namespace, local.Namespace)
 	return new(notOffloadedCondition(local, v1alpha1.ReasonTwinUnschedulable, message, metav1.NewTime(now)))
 }
@@ -184,6 +194,7 @@ func notOffloadedCondition(local *corev1.Pod, reason, message string, now metav1
 			c.LastTransitionTime = old.LastTransitionTime
 		}
 	}
+
 	return c
 }
 
@@ -194,15 +205,18 @@ func disruptionCondition(local, twin *corev1.Pod, phase corev1.PodPhase, observe
 	if phase != corev1.PodFailed || local.DeletionTimestamp != nil {
 		return nil
 	}
+
 	if remote := podstatus.Condition(twin, corev1.DisruptionTarget); remote != nil && remote.Status == corev1.ConditionTrue {
 		c := *remote
 		c.Message = LocalizeMessage(c.Message, twin.Namespace, local.Namespace)
 		c.ObservedGeneration = conditionGeneration(local, c.Type, remote.ObservedGeneration, observed)
 		return &c
 	}
+
 	if !isDeletedByProvider(local, twin) {
 		return nil
 	}
+
 	return &corev1.PodCondition{
 		Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: ReasonDeletionByProvider,
 		Message:            "the pod was deleted in the cluster that ran it",

@@ -15,9 +15,11 @@ func DropDebugCapabilities(patch []byte) (reduced []byte, dropped []string, err 
 			EphemeralContainers []corev1.EphemeralContainer `json:"ephemeralContainers"`
 		} `json:"spec"`
 	}
+
 	if err := json.Unmarshal(patch, &wanted); err != nil {
 		return nil, nil, fmt.Errorf("decode ephemeral container patch: %w", err)
 	}
+
 	for _, c := range wanted.Spec.EphemeralContainers {
 		if c.SecurityContext == nil || c.SecurityContext.Capabilities == nil {
 			continue
@@ -27,6 +29,7 @@ func DropDebugCapabilities(patch []byte) (reduced []byte, dropped []string, err 
 		}
 		c.SecurityContext.Capabilities.Add = nil
 	}
+
 	reduced, err = json.Marshal(wanted)
 	return reduced, dropped, err
 }

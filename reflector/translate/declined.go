@@ -31,6 +31,7 @@ func Declined(local, stored *corev1.Pod, subresources ...string) ([]byte, error)
 	if slices.Contains(subresources, SubresourceResize) {
 		changes.Resize = resizeDrift(&local.Spec, &stored.Spec)
 	}
+
 	var value any // nil removes the annotation
 	if changes.Pod != nil || changes.Resize != nil {
 		text, err := json.Marshal(changes)
@@ -39,6 +40,7 @@ func Declined(local, stored *corev1.Pod, subresources ...string) ([]byte, error)
 		}
 		value = string(text)
 	}
+
 	if (value == nil && recorded == "") || value == recorded {
 		return nil, nil
 	}
@@ -60,6 +62,7 @@ func declinablePodDrift(local, twin *corev1.Pod, created bool) patchMap {
 	if meta != nil {
 		patch = setKey(patch, "metadata", meta)
 	}
+
 	if spec := specDrift(&local.Spec, &twin.Spec); spec != nil {
 		patch = setKey(patch, "spec", spec)
 	}
@@ -106,6 +109,7 @@ func subtractValue(value, other any) any {
 	if reflect.DeepEqual(value, other) {
 		return nil
 	}
+
 	switch v := value.(type) {
 	case map[string]any:
 		if o, ok := other.(map[string]any); ok {
@@ -119,6 +123,7 @@ func subtractValue(value, other any) any {
 			return subtractNamedList(v, o)
 		}
 	}
+
 	return value
 }
 
@@ -142,6 +147,7 @@ func subtractNamedList(list, other []any) any {
 			remaining = append(remaining, map[string]any(rest))
 		}
 	}
+
 	if remaining == nil {
 		return nil
 	}

@@ -16,14 +16,17 @@ func applyDeclined(t *testing.T, twin *corev1.Pod, patch []byte) *corev1.Pod {
 	if patch == nil {
 		return twin
 	}
+
 	var decoded struct {
 		Metadata struct {
 			Annotations map[string]*string `json:"annotations"`
 		} `json:"metadata"`
 	}
+
 	if err := json.Unmarshal(patch, &decoded); err != nil {
 		t.Fatal(err)
 	}
+
 	twin = twin.DeepCopy()
 	for key, value := range decoded.Metadata.Annotations {
 		if value == nil {
@@ -111,12 +114,14 @@ func TestDropDebugCapabilities(t *testing.T) {
 	if err != nil || len(dropped) != 1 || dropped[0] != "SYS_PTRACE" {
 		t.Fatalf("dropped %v, %v", dropped, err)
 	}
+
 	var got struct {
 		Spec struct{ EphemeralContainers []corev1.EphemeralContainer }
 	}
 	if err := json.Unmarshal(reduced, &got); err != nil {
 		t.Fatal(err)
 	}
+
 	c := got.Spec.EphemeralContainers[0]
 	if c.Name != "debugger-x" || c.TargetContainerName != "app" || len(c.SecurityContext.Capabilities.Add) > 0 {
 		t.Errorf("%+v", c)
@@ -130,6 +135,7 @@ func TestTwin_OverridesEnv(t *testing.T) {
 		{Name: "HOST_IP", ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "status.hostIP"}}},
 		{Name: "AGENT", Value: "http://$(HOST_IP):4318/$(REGION)"},
 	}
+
 	env := testEnv()
 	env.Patch.Env = map[string]string{"HOST_IP": "collector.telemetry.svc", "REGION": "eu"}
 	variables := Twin(local, env).Spec.Containers[0].Env
@@ -137,6 +143,7 @@ func TestTwin_OverridesEnv(t *testing.T) {
 	for _, v := range variables {
 		names = append(names, v.Name+"="+v.Value)
 	}
+
 	indexOf := func(text string) int {
 		for i, n := range names {
 			if n == text {
@@ -150,6 +157,7 @@ func TestTwin_OverridesEnv(t *testing.T) {
 		indexOf("HOST_IP=collector.telemetry.svc") > indexOf("AGENT=http://$(HOST_IP):4318/$(REGION)") {
 		t.Errorf("a variable comes after one that refers to it: %q", names)
 	}
+
 	if local.Spec.Containers[0].Env[0].ValueFrom == nil {
 		t.Error("the local pod has changed")
 	}

@@ -39,14 +39,17 @@ func configureDNS(spec *corev1.PodSpec, namespace string, env Env) {
 	if !usesClusterDNS || spec.HostNetwork || len(env.DNS.Nameservers) == 0 {
 		return
 	}
+
 	podConfig := spec.DNSConfig
 	if podConfig == nil {
 		podConfig = &corev1.PodDNSConfig{}
 	}
+
 	config := &corev1.PodDNSConfig{}
 	for _, a := range env.DNS.Nameservers {
 		config.Nameservers = append(config.Nameservers, a.String())
 	}
+
 	config.Nameservers = uniquePrefix(append(config.Nameservers, podConfig.Nameservers...), maxNameservers)
 	services := "svc." + env.DNS.Domain
 	searches := append([]string{namespace + "." + services, services, env.DNS.Domain}, podConfig.Searches...)
@@ -62,6 +65,7 @@ func replaceNameservers(podConfig *corev1.PodDNSConfig, dns DNS) {
 	if podConfig == nil || dns.AtHome == nil || len(dns.Nameservers) == 0 {
 		return
 	}
+
 	var servers []string
 	for _, text := range podConfig.Nameservers {
 		a, err := netip.ParseAddr(text)

@@ -27,11 +27,13 @@ func TestTwin_DNS(t *testing.T) {
 			Options:     []corev1.PodDNSConfigOption{{Name: "ndots", Value: stringPtr("5")}},
 		}
 	}
+
 	with := func(edit func(*corev1.PodDNSConfig)) *corev1.PodDNSConfig {
 		config := defaults()
 		edit(config)
 		return config
 	}
+
 	custom := &corev1.PodDNSConfig{Nameservers: []string{"192.0.2.1"}, Searches: []string{"example.com"}}
 	for name, row := range map[string]struct {
 		spec   corev1.PodSpec
@@ -93,6 +95,7 @@ func TestTwin_DNS(t *testing.T) {
 			if row.env != nil {
 				row.env(&env)
 			}
+
 			local := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: row.spec}
 			before := local.DeepCopy()
 			twin := Twin(local, env)
@@ -115,13 +118,16 @@ func TestTwin_TruncatesSearches(t *testing.T) {
 	for i := range maxSearches {
 		many.Spec.DNSConfig.Searches = append(many.Spec.DNSConfig.Searches, fmt.Sprintf("s%d.example.com", i))
 	}
+
 	if got := Twin(many, dnsEnv()).Spec.DNSConfig.Searches; len(got) != maxSearches || got[0] != "shop.svc.cluster.local" {
 		t.Errorf("%d searches: %q", len(got), got)
 	}
+
 	long := many.DeepCopy()
 	for i := range long.Spec.DNSConfig.Searches {
 		long.Spec.DNSConfig.Searches[i] = strings.Repeat("a", 60) + fmt.Sprintf("%02d", i)
 	}
+
 	if got := strings.Join(Twin(long, dnsEnv()).Spec.DNSConfig.Searches, " "); len(got) > maxSearchListChars {
 		t.Errorf("%d characters", len(got))
 	}

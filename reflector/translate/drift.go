@@ -54,10 +54,12 @@ func Drift(local, twin *corev1.Pod, env Env) (patch []byte, subresource string, 
 	if podstatus.IsTerminal(local) || podstatus.IsTerminal(twin) || local.DeletionTimestamp != nil || twin.DeletionTimestamp != nil {
 		return nil, "", nil
 	}
+
 	next, subresource := nextPatch(local, twin, env)
 	if next == nil {
 		return nil, "", nil
 	}
+
 	patch, err = json.Marshal(next)
 	if err != nil {
 		return nil, "", fmt.Errorf("encode patch of twin %s/%s: %w", twin.Namespace, twin.Name, err)
@@ -77,6 +79,7 @@ func nextPatch(local, twin *corev1.Pod, env Env) (patch patchMap, subresource st
 	if spec := subtractPatch(resizeDrift(&local.Spec, &twin.Spec), declined.Resize); spec != nil && enabled(SubresourceResize) {
 		return patchMap{"spec": spec}, SubresourceResize
 	}
+
 	return nil, ""
 }
 
@@ -179,12 +182,14 @@ func removeStaleKeys(local, twin *corev1.Pod, labels, annotations patchMap) (pat
 	if !anyKey(twin.Labels, staleLabel) && !anyKey(twin.Annotations, staleAnnotation) {
 		return labels, annotations
 	}
+
 	managed := parseManagedKeys(twin.ManagedFields)
 	for key := range twin.Labels {
 		if staleLabel(key) && managed.hasLabel(key) {
 			labels = setKey(labels, key, nil)
 		}
 	}
+
 	for key := range twin.Annotations {
 		if staleAnnotation(key) && managed.hasAnnotation(key) {
 			annotations = setKey(annotations, key, nil)
@@ -215,6 +220,7 @@ func specDrift(local, twin *corev1.PodSpec) patchMap {
 	if wantDeadline != nil && (haveDeadline == nil || *wantDeadline < *haveDeadline) {
 		spec = setKey(spec, "activeDeadlineSeconds", *wantDeadline)
 	}
+
 	want := local.TerminationGracePeriodSeconds
 	have := twin.TerminationGracePeriodSeconds
 	if want != nil && have != nil && *want == 1 && *have < 0 {
@@ -234,6 +240,7 @@ func imageDrift(local, twin *corev1.Pod, env Env, spec *patchMap) string {
 	if inits == nil && mains == nil {
 		return ""
 	}
+
 	hashes := imageHashes(&local.Spec)
 	current := strings.Split(hashes, "-")
 	previous := strings.Split(twin.Annotations[v1alpha1.AnnotationImages], "-")
@@ -244,11 +251,13 @@ func imageDrift(local, twin *corev1.Pod, env Env, spec *patchMap) string {
 			initPatch = append(initPatch, imagePatch(&local.Spec.InitContainers[i], env))
 		}
 	}
+
 	for _, i := range mains {
 		if changed(len(local.Spec.InitContainers) + i) {
 			mainPatch = append(mainPatch, imagePatch(&local.Spec.Containers[i], env))
 		}
 	}
+
 	if initPatch == nil && mainPatch == nil {
 		return ""
 	}
@@ -300,6 +309,7 @@ func tolerationDrift(local, twin []corev1.Toleration) []corev1.Toleration {
 		if list == nil {
 			list = slices.Clone(twin)
 		}
+
 		j := slices.IndexFunc(list, func(t corev1.Toleration) bool { return t.MatchToleration(want) })
 		if j >= 0 {
 			list[j] = *want
@@ -307,6 +317,7 @@ func tolerationDrift(local, twin []corev1.Toleration) []corev1.Toleration {
 			list = append(list, *want)
 		}
 	}
+
 	return list
 }
 
@@ -328,22 +339,26 @@ func ephemeralDrift(local, twin *corev1.Pod, env Env) []corev1.EphemeralContaine
 		if exists {
 			continue
 		}
+
 		added := want.DeepCopy()
 		c := (*corev1.Container)(&added.EphemeralContainerCommon)
 		if hasAPIServerAlias(&twin.Spec) && CanDeliverTokens(env) {
 			setAPIServerEnv(c, env)
 		}
+
 		c.Image = env.image(c.Image)
 		exemptAPIServerFromProxy(c, env)
 		translateDownwardAPIEnv(c.Env, local)
 		if env.OtherName != nil {
 			env.referenceRenamer().visitContainer(c)
 		}
+
 		c.VolumeMounts = slices.DeleteFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool {
 			return !slices.ContainsFunc(twin.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == m.Name })
 		})
 		return []corev1.EphemeralContainer{*added}
 	}
+
 	return nil
 }
 
@@ -359,6 +374,7 @@ func resizeDrift(local, twin *corev1.PodSpec) patchMap {
 			spec = setKey(spec, "resources", changed)
 		}
 	}
+
 	if list := containerResourcesDrift(local.Containers, twin.Containers); list != nil {
 		spec = setKey(spec, "containers", list)
 	}
@@ -379,6 +395,7 @@ func containerResourcesDrift(local, twin []corev1.Container) []patchMap {
 			list = append(list, patchMap{"name": local[i].Name, "resources": changed})
 		}
 	}
+
 	return list
 }
 

@@ -59,6 +59,7 @@ func admittedTwin(local *corev1.Pod) *corev1.Pod {
 		Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute,
 		TolerationSeconds: &seconds,
 	})
+
 	twin.Spec.Containers = append([]corev1.Container{{Name: "mesh", Image: "mesh:9"}}, twin.Spec.Containers...)
 	for i := range twin.Spec.Containers {
 		c := &twin.Spec.Containers[i]
@@ -69,6 +70,7 @@ func admittedTwin(local *corev1.Pod) *corev1.Pod {
 		}
 		c.Resources.Limits = resources("2", "1Gi").Requests
 	}
+
 	return twin
 }
 
@@ -78,10 +80,12 @@ func managedFieldsFor(local *corev1.Pod) []metav1.ManagedFieldsEntry {
 	for key := range local.Labels {
 		fields += `,"f:` + key + `":{}`
 	}
+
 	fields += `},"f:annotations":{".":{}`
 	for key := range local.Annotations {
 		fields += `,"f:` + key + `":{}`
 	}
+
 	fields += `}}}`
 	return []metav1.ManagedFieldsEntry{
 		{Manager: "kubelet", Subresource: "status", FieldsV1: &metav1.FieldsV1{}},
@@ -281,11 +285,13 @@ func TestDrift(t *testing.T) {
 			if row.change != nil {
 				row.change(p)
 			}
+
 			checkStripped(t, p.local, p.twin, testEnv())
 			patch, subresource, err := Drift(p.local, p.twin, testEnv())
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			want := strings.Replace(row.patch, "HASHES", imageHashes(&p.local.Spec), 1)
 			if diff := gocmp.Diff(want, string(patch)); diff != "" || subresource != row.subresource {
 				t.Errorf("subresource %q, want %q; patch (-want +got):\n%s", subresource, row.subresource, diff)
@@ -315,6 +321,7 @@ func TestDrift_LastEphemeralContainerFirst(t *testing.T) {
 			EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: name, Image: "box"},
 		})
 	}
+
 	for _, want := range []string{"debug", "privileged"} {
 		patch, subresource, err := Drift(local, twin, testEnv())
 		if err != nil {
@@ -326,6 +333,7 @@ func TestDrift_LastEphemeralContainerFirst(t *testing.T) {
 		}
 		twin = applyPatch(t, twin, patch)
 	}
+
 	if patch, _, err := Drift(local, twin, testEnv()); patch != nil || err != nil {
 		t.Errorf("still drifts by %s (%v)", patch, err)
 	}
@@ -342,20 +350,24 @@ func TestDrift_RandomPodsConverge(t *testing.T) {
 		local.Status = corev1.PodStatus{}
 		local.DeletionTimestamp = nil
 		local.Spec.EphemeralContainers = nil
+
 		twin := Twin(&local, testEnv())
 		if patch, _, err := Drift(&local, twin, testEnv()); patch != nil || err != nil {
 			t.Fatalf("a new twin drifts by %s (%v)", patch, err)
 		}
+
 		nameContainers(&local)
 		twin = Twin(&local, testEnv())
 		local.Labels = other.Labels
 		local.Annotations = other.Annotations
 		local.Spec.Tolerations = other.Spec.Tolerations
 		local.Spec.ActiveDeadlineSeconds = other.Spec.ActiveDeadlineSeconds
+
 		for i := range local.Spec.Containers {
 			local.Spec.Containers[i].Image = "other"
 			local.Spec.Containers[i].Resources = resources("1", "1Gi")
 		}
+
 		for round := 0; ; round++ {
 			patch, _, err := Drift(&local, twin, testEnv())
 			if err != nil {
@@ -388,6 +400,7 @@ func TestTrimTwin_KeepsSpillwayEntry(t *testing.T) {
 	if len(twin.ManagedFields) != 1 {
 		t.Errorf("%d entries are left, want only Spillway's", len(twin.ManagedFields))
 	}
+
 	local.Labels = nil
 	patch, _, _ := Drift(local, twin, testEnv())
 	if want := `{"metadata":{"labels":{"app":null}}}`; string(patch) != want {

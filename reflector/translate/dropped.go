@@ -22,11 +22,13 @@ func UnsupportedFields(local *corev1.Pod, env Env) []string {
 			paths.Insert("spec." + path)
 		}
 	}
+
 	for i := range spec.Volumes {
 		volume := &spec.Volumes[i]
 		if volume.Projected == nil {
 			continue
 		}
+
 		prefix := "volumes[" + volume.Name + "].projected.sources."
 		for _, source := range volume.Projected.Sources {
 			add(prefix+"podCertificate", source.PodCertificate != nil)
@@ -35,15 +37,18 @@ func UnsupportedFields(local *corev1.Pod, env Env) []string {
 				projectsToken(source) && !CanDeliverTokens(env) && !strings.HasPrefix(volume.Name, apiAccessPrefix))
 		}
 	}
+
 	add("evictionResponders", len(spec.EvictionResponders) > 0)
 	add("schedulingGroup", spec.SchedulingGroup != nil)
 	add("resourceClaims", len(spec.ResourceClaims) > 0)
 	grace := ptr.Deref(spec.TerminationGracePeriodSeconds, defaultGrace)
 	add("terminationGracePeriodSeconds", grace != defaultGrace && env.Terms.Grace > 0 && grace > env.Terms.Grace)
+
 	for _, c := range spec.TopologySpreadConstraints {
 		add("topologySpreadConstraints.whenUnsatisfiable",
 			c.WhenUnsatisfiable == corev1.DoNotSchedule && isWellKnownTopologyKey(c.TopologyKey))
 	}
+
 	const required = ".requiredDuringSchedulingIgnoredDuringExecution"
 	if a := spec.Affinity; a != nil && a.PodAffinity != nil {
 		add("affinity.podAffinity"+required, anyTermRelaxed(local, a.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution))
@@ -71,29 +76,35 @@ func EssentialFields(spec *corev1.PodSpec) sets.Set[string] {
 			paths.Insert("spec." + path)
 		}
 	}
+
 	add("hostUsers", !ptr.Deref(spec.HostUsers, true))
 	add("resources", spec.Resources != nil && len(spec.Resources.Requests)+len(spec.Resources.Limits) > 0)
 	add("resourceClaims", len(spec.ResourceClaims) > 0)
 	if c := spec.SecurityContext; c != nil {
 		add("securityContext.supplementalGroupsPolicy", ptr.Deref(c.SupplementalGroupsPolicy, "") == corev1.SupplementalGroupsPolicyStrict)
 	}
+
 	for i := range spec.Volumes {
 		add("volumes["+spec.Volumes[i].Name+"].image", spec.Volumes[i].Image != nil)
 	}
+
 	for list, containers := range map[string][]corev1.Container{"initContainers": spec.InitContainers, "containers": spec.Containers} {
 		for i := range containers {
 			c := &containers[i]
 			prefix := list + "[" + c.Name + "]."
+
 			// Every supported version of Kubernetes has sidecars.
 			sidecar := list == "initContainers" && ptr.Deref(c.RestartPolicy, "") == corev1.ContainerRestartPolicyAlways
 			add(prefix+"restartPolicy", c.RestartPolicy != nil && !sidecar)
 			add(prefix+"restartPolicyRules", len(c.RestartPolicyRules) > 0)
+
 			for _, m := range c.VolumeMounts {
 				add(prefix+"volumeMounts.recursiveReadOnly", ptr.Deref(m.RecursiveReadOnly, "") == corev1.RecursiveReadOnlyEnabled)
 				add(prefix+"volumeMounts.bindMountOptions", len(m.BindMountOptions) > 0)
 			}
 		}
 	}
+
 	return paths
 }
 
@@ -105,16 +116,19 @@ func PrunedFields(sent, stored *corev1.PodSpec) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	have, err := fieldParents(stored)
 	if err != nil {
 		return nil, err
 	}
+
 	var pruned []string
 	for path, parent := range want {
 		if have[path] == "" && (parent == "spec" || have[parent] != "") {
 			pruned = append(pruned, path)
 		}
 	}
+
 	slices.Sort(pruned)
 	return pruned, nil
 }
@@ -125,6 +139,7 @@ func fieldParents(spec *corev1.PodSpec) (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("convert pod spec: %w", err)
 	}
+
 	parents := map[string]string{}
 	var walk func(path string, value any)
 	walk = func(path string, value any) {
@@ -141,6 +156,7 @@ func fieldParents(spec *corev1.PodSpec) (map[string]string, error) {
 			}
 		}
 	}
+
 	walk("spec", fields)
 	return parents, nil
 }

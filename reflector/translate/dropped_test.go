@@ -137,6 +137,7 @@ func TestFields_AreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	paths := sets.New[string]()
 	fill := validFiller(1)
 	for range randomPods / 10 {
@@ -144,10 +145,12 @@ func TestFields_AreDocumented(t *testing.T) {
 		fill.Fill(&local)
 		paths = paths.Union(EssentialFields(&local.Spec)).Insert(UnsupportedFields(&local, testEnv())...)
 	}
+
 	names := sets.New[string]()
 	for path := range paths {
 		names.Insert(path[strings.LastIndex(path, ".")+1:])
 	}
+
 	for _, name := range sets.List(names) {
 		if !strings.Contains(string(page), "`"+name+"`") {
 			t.Errorf("docs/reference/differences.md does not name `%s`", name)

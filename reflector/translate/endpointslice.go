@@ -31,19 +31,23 @@ func EndpointSlice(local *discoveryv1.EndpointSlice, env Env) *discoveryv1.Endpo
 	if local.Labels[discoveryv1.LabelServiceName] == "" || IsAPIServerSlice(local) {
 		return nil
 	}
+
 	twin := &discoveryv1.EndpointSlice{ObjectMeta: twinMeta(&local.ObjectMeta, env), AddressType: local.AddressType}
 	twin.Labels[discoveryv1.LabelManagedBy] = v1alpha1.ManagedBySpillway // so that the peer's controller ignores the slice
 	if CustomEndpoints(local) {
 		twin.Labels[v1alpha1.LabelCustomEndpoints] = "true"
 	}
+
 	for i := range local.Endpoints {
 		if e := twinEndpoint(&local.Endpoints[i], local, env); e != nil {
 			twin.Endpoints = append(twin.Endpoints, *e)
 		}
 	}
+
 	if len(twin.Endpoints) == 0 {
 		return nil
 	}
+
 	for i := range local.Ports {
 		twin.Ports = append(twin.Ports, *local.Ports[i].DeepCopy())
 	}
@@ -63,11 +67,13 @@ func twinEndpoint(local *discoveryv1.Endpoint, slice *discoveryv1.EndpointSlice,
 	if inThisPeer && !exported && !CustomEndpoints(slice) {
 		return nil
 	}
+
 	onVirtualNode := local.NodeName != nil && env.Virtual != nil && env.Virtual(*local.NodeName)
 	outsideHome := inThisPeer || onVirtualNode || (exported && local.NodeName == nil)
 	if inThisPeer && !exported && env.MapOwn == nil {
 		outsideHome = false // without a tunnel, home shows the twin's own address
 	}
+
 	var addresses []string
 	for _, a := range local.Addresses {
 		if slice.AddressType != discoveryv1.AddressTypeFQDN {
@@ -77,9 +83,11 @@ func twinEndpoint(local *discoveryv1.Endpoint, slice *discoveryv1.EndpointSlice,
 			addresses = append(addresses, a)
 		}
 	}
+
 	if len(addresses) == 0 {
 		return nil
 	}
+
 	e := &discoveryv1.Endpoint{Addresses: addresses, Conditions: *local.Conditions.DeepCopy()}
 	if local.Hostname != nil {
 		name := *local.Hostname
@@ -98,6 +106,7 @@ func addressAtPeer(text string, outsideHome bool, env Env) string {
 	case err != nil || env.MapOwn == nil:
 		return text
 	}
+
 	if mapped := env.MapOwn(a); mapped.IsValid() {
 		return mapped.String()
 	}

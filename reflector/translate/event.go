@@ -76,6 +76,7 @@ func EventSeen(e *corev1.Event) (first, last metav1.Time) {
 	if last.Before(&first) {
 		last = first
 	}
+
 	return metav1.NewTime(first.Truncate(time.Second)), metav1.NewTime(last.Truncate(time.Second))
 }
 

@@ -36,6 +36,7 @@ func TestEvent(t *testing.T) {
 		ReportingInstance: "spillway-peer",
 		Count:             3, FirstTimestamp: at(10), LastTimestamp: at(40),
 	}
+
 	for name, row := range map[string]struct {
 		remote func(*corev1.Event)
 		want   func(*corev1.Event)
@@ -95,6 +96,7 @@ func TestEvent(t *testing.T) {
 			if row.none {
 				want = nil
 			}
+
 			got := Event(remote, local, testEnv())
 			if got != nil {
 				if problems := validation.IsDNS1123Subdomain(got.Name); problems != nil || !strings.HasPrefix(got.Name, local.Name+".") {
@@ -102,6 +104,7 @@ func TestEvent(t *testing.T) {
 				}
 				got.Name = ""
 			}
+
 			if diff := gocmp.Diff(want, got); diff != "" {
 				t.Errorf("Event (-want +got):\n%s", diff)
 			}
@@ -117,6 +120,7 @@ func TestEvent_Name(t *testing.T) {
 		change(remote, local)
 		return Event(remote, local, testEnv()).Name
 	}
+
 	base := name(func(*corev1.Event, *corev1.Pod) {})
 	for what, row := range map[string]struct {
 		change func(*corev1.Event, *corev1.Pod)
@@ -137,6 +141,7 @@ func TestEvent_Name(t *testing.T) {
 			}
 		})
 	}
+
 	long := name(func(_ *corev1.Event, local *corev1.Pod) {
 		local.Name = strings.Repeat("a", 219) + "." + strings.Repeat("b", 33)
 	})

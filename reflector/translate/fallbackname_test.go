@@ -22,6 +22,7 @@ func TestFallbackName(t *testing.T) {
 			t.Errorf("the twin of %s is %s, with origin name %s", name, twin.Name, OriginName(twin))
 		}
 	}
+
 	if FallbackName(long) == FallbackName(long[:len(long)-1]+"b") {
 		t.Error("two long names have the same fallback name")
 	}
@@ -38,6 +39,7 @@ func TestTwin_FallbackNames(t *testing.T) {
 	}
 	local.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", ValueFrom: &corev1.EnvVarSource{
 		SecretKeyRef: &corev1.SecretKeySelector{LocalObjectReference: ref("regcred"), Key: "a"}}}}
+
 	local.Spec.Volumes = []corev1.Volume{
 		{Name: "a", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: ref("mesh")}}},
 		{Name: "b", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "regcred"}}},
@@ -47,6 +49,7 @@ func TestTwin_FallbackNames(t *testing.T) {
 			{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: ref(rootCAConfigMap)}},
 		}}}},
 	}
+
 	env := testEnv()
 	env.OtherName = func(secret bool, name string) string {
 		if (name == "regcred" && secret) || (name == "mesh" && !secret) {
@@ -54,6 +57,7 @@ func TestTwin_FallbackNames(t *testing.T) {
 		}
 		return name
 	}
+
 	twin := Twin(local, env)
 	configMaps, secrets := References(&twin.Spec)
 	if got := strings.Join(append(configMaps, secrets...), " "); got != "home-mesh home-regcred own" &&

@@ -31,6 +31,7 @@ func fieldTable(t *testing.T, text string) map[string]string {
 		if len(cells) < 5 || !strings.Contains(cells[1], ".") {
 			continue
 		}
+
 		field := strings.TrimSpace(cells[1])
 		action := strings.TrimSpace(cells[2])
 		switch action {
@@ -38,6 +39,7 @@ func fieldTable(t *testing.T, text string) map[string]string {
 		default:
 			t.Errorf("fields.md: %s: unknown action %q", field, action)
 		}
+
 		if _, twice := table[field]; twice {
 			t.Errorf("fields.md: %s is listed twice", field)
 		}
@@ -46,6 +48,7 @@ func fieldTable(t *testing.T, text string) map[string]string {
 		}
 		table[field] = action
 	}
+
 	return table
 }
 
@@ -69,6 +72,7 @@ func findUnlistedFields(t reflect.Type, path string, table map[string]string, us
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()
 	}
+
 	for i := range t.NumField() {
 		f := t.Field(i)
 		name, inline := fieldName(f)
@@ -76,6 +80,7 @@ func findUnlistedFields(t reflect.Type, path string, table map[string]string, us
 			findUnlistedFields(f.Type, path, table, used, report)
 			continue
 		}
+
 		key := typeName(t) + "." + name
 		action, ok := table[key]
 		if !ok {
@@ -85,6 +90,7 @@ func findUnlistedFields(t reflect.Type, path string, table map[string]string, us
 		if used[key] {
 			continue
 		}
+
 		used[key] = true
 		if action == "inside" {
 			findUnlistedFields(f.Type, path+"."+name, table, used, report)
@@ -107,6 +113,7 @@ func TestFields(t *testing.T) {
 	} {
 		findUnlistedFields(kind, path, table, used, report)
 	}
+
 	for key := range table {
 		if !used[key] {
 			t.Errorf("fields.md: %s: the API has no such field. Remove the row.", key)
@@ -141,6 +148,7 @@ func checkFields(table map[string]string, local, twin reflect.Value, path string
 			}
 			continue
 		}
+
 		switch table[typeName(local.Type())+"."+name] {
 		case "dropped":
 			if !twin.Field(i).IsZero() {
@@ -152,6 +160,7 @@ func checkFields(table map[string]string, local, twin reflect.Value, path string
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -167,6 +176,7 @@ func TestTwin_RandomPodsMatchFieldTable(t *testing.T) {
 		if !reflect.DeepEqual(before, &local) {
 			t.Fatal("Twin changed its input")
 		}
+
 		for path, pair := range map[string][2]any{
 			"metadata": {local.ObjectMeta, twin.ObjectMeta}, "spec": {local.Spec, twin.Spec},
 		} {
@@ -174,6 +184,7 @@ func TestTwin_RandomPodsMatchFieldTable(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		checkContainers(t, table, &local.Spec, &twin.Spec)
 		checkVolumes(t, table, &local.Spec, &twin.Spec)
 	}
@@ -184,11 +195,13 @@ func checkContainers(t *testing.T, table map[string]string, local, twin *corev1.
 	if len(local.Containers) != len(twin.Containers) || len(local.InitContainers) != len(twin.InitContainers) {
 		t.Fatal("the twin has a different number of containers")
 	}
+
 	for i := range local.Containers {
 		if err := checkFields(table, reflect.ValueOf(local.Containers[i]), reflect.ValueOf(twin.Containers[i]), "container"); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	mounted := map[string]bool{}
 	eachContainer(twin, func(c *corev1.Container) {
 		for _, m := range c.VolumeMounts {
@@ -201,6 +214,7 @@ func checkContainers(t *testing.T, table map[string]string, local, twin *corev1.
 			}
 		}
 	})
+
 	for _, v := range local.Volumes {
 		dropped := true
 		for _, kept := range twin.Volumes {
@@ -222,13 +236,16 @@ func checkVolumes(t *testing.T, table map[string]string, local, twin *corev1.Pod
 			}
 			next++
 		}
+
 		if err := checkFields(table, reflect.ValueOf(local.Volumes[next]), reflect.ValueOf(kept), "volume"); err != nil {
 			t.Fatal(err)
 		}
+
 		next++
 		if kept.Projected == nil {
 			continue
 		}
+
 		for _, s := range kept.Projected.Sources {
 			if s.ServiceAccountToken != nil || s.PodCertificate != nil {
 				t.Fatalf("the twin projects a token or certificate in volume %s", kept.Name)
@@ -301,6 +318,7 @@ func nameVolumes(spec *corev1.PodSpec, c randfill.Continue) {
 			spec.Volumes[i].Name = fmt.Sprint(apiAccessPrefix, i)
 		}
 	}
+
 	eachContainer(spec, func(container *corev1.Container) {
 		for i := range container.VolumeMounts {
 			if len(spec.Volumes) > 0 {
@@ -318,12 +336,15 @@ func setUniqueListKeys(s *corev1.PodStatus, c randfill.Continue) {
 	for i := range s.Conditions {
 		s.Conditions[i].Type = kinds[(i+shift)%len(kinds)]
 	}
+
 	for i := range s.PodIPs {
 		s.PodIPs[i].IP = fmt.Sprint("10.0.0.", (i+shift)%4)
 	}
+
 	for i := range s.HostIPs {
 		s.HostIPs[i].IP = fmt.Sprint("10.0.1.", (i+shift)%4)
 	}
+
 	for i := range s.ResourceClaimStatuses {
 		s.ResourceClaimStatuses[i].Name = fmt.Sprint("claim", (i+shift)%4)
 	}

@@ -36,6 +36,7 @@ func TestInvalidPods(t *testing.T) {
 			twin.Labels = nil
 			twin.Annotations = nil
 		}
+
 		if err := callAll(&local, &twin); err != "" {
 			t.Fatalf("pod %d of seed %d: %s", i, seed, err)
 		}
@@ -50,12 +51,14 @@ func callAll(local, twin *corev1.Pod) (failure string) {
 			failure = fmt.Sprintf("panic: %v\n%s", r, debug.Stack())
 		}
 	}()
+
 	env := testEnv()
 	now := metav1.Unix(1.7e9, 0)
 	created := Twin(local, env)
 	if created.ResourceVersion != "" || created.UID != "" || len(created.Spec.EphemeralContainers) > 0 {
 		return "the twin cannot be created"
 	}
+
 	References(&local.Spec)
 	References(&twin.Spec)
 	patches := [][]byte{}
@@ -63,6 +66,7 @@ func callAll(local, twin *corev1.Pod) (failure string) {
 	if err != nil {
 		return "drift: " + err.Error()
 	}
+
 	patches = append(patches, patch)
 	for _, want := range []corev1.PodStatus{
 		PodStatus(local, twin, env), TwinDeletedStatus(local, now), RejectedStatus(local, "Reason", "message", now),
@@ -72,6 +76,7 @@ func callAll(local, twin *corev1.Pod) (failure string) {
 		}
 		patches = append(patches, patch)
 	}
+
 	for _, patch := range patches {
 		if patch != nil && !json.Valid(patch) {
 			return "not JSON: " + string(patch)
@@ -88,6 +93,7 @@ func invalidFiller(seed int64) *randfill.Filler {
 		"::1", "-", "\x00\xff",
 		v1alpha1.LabelOrigin, v1alpha1.AnnotationImages, v1alpha1.TaintVirtualNode,
 	}
+
 	return randfill.NewWithSeed(seed).NilChance(0.7).NumElements(0, 2).MaxDepth(11).Funcs(
 		func(s *string, c randfill.Continue) { *s = pick(c, values) },
 		func(p *corev1.PodPhase, c randfill.Continue) {

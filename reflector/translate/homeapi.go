@@ -121,9 +121,11 @@ func redirectRootCAVolume(volume *corev1.VolumeSource, uid types.UID) {
 			Optional: configMap.Optional,
 		}}
 	}
+
 	if volume.Projected == nil {
 		return
 	}
+
 	for i := range volume.Projected.Sources {
 		if source := &volume.Projected.Sources[i]; projectsRootCA(*source) {
 			*source = fromTokenSecret(uid, rootCAItems(source.ConfigMap.Items)...)

@@ -78,6 +78,7 @@ func TestTwin_MountsHomeCA(t *testing.T) {
 	if got := translate.Twin(local, env).Spec.Volumes[0]; got.ConfigMap == nil {
 		t.Errorf("without access to home's API server, the volume is %+v", got)
 	}
+
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443")
 	want := &corev1.SecretVolumeSource{
 		SecretName: "spillway-token-1111", Items: []corev1.KeyToPath{{Key: "ca.crt", Path: "ca.crt"}}, DefaultMode: ptr.To(int32(0o400)),
@@ -110,11 +111,13 @@ func TestTwin_FitsHostname(t *testing.T) {
 	local.Namespace = "messaging"
 	local.Spec.Subdomain = "broker-nodes-01"
 	local.Spec.SetHostnameAsFQDN = ptr.To(true)
+
 	spec := translate.Twin(local, env).Spec
 	if got := ptr.Deref(spec.HostnameOverride, ""); got != "broker-server-0.broker-nodes-01.messaging.svc.cluster.local" ||
 		spec.SetHostnameAsFQDN != nil {
 		t.Errorf("host name %q, %v", got, spec.SetHostnameAsFQDN)
 	}
+
 	local.Spec.Subdomain = "broker"
 	spec = translate.Twin(local, env).Spec
 	if spec.HostnameOverride != nil || !*spec.SetHostnameAsFQDN {

@@ -76,6 +76,7 @@ func translateDownwardAPIEnv(env []corev1.EnvVar, local *corev1.Pod) {
 		if env[i].ValueFrom == nil || env[i].ValueFrom.FieldRef == nil {
 			continue
 		}
+
 		ref := env[i].ValueFrom.FieldRef
 		if ref.FieldPath == "spec.serviceAccountName" {
 			env[i].ValueFrom = nil
@@ -95,6 +96,7 @@ func translateDownwardAPIVolumes(volumes []corev1.Volume) {
 		if volumes[i].Projected == nil {
 			continue
 		}
+
 		for _, source := range volumes[i].Projected.Sources {
 			if source.DownwardAPI != nil {
 				translateDownwardAPIFiles(source.DownwardAPI.Items)
@@ -110,10 +112,12 @@ func translatePVCVolumes(volumes []corev1.Volume, local *corev1.Pod, env Env) {
 		if pvc := volumes[i].PersistentVolumeClaim; pvc != nil && env.ClaimName != nil {
 			pvc.ClaimName = env.ClaimName(pvc.ClaimName)
 		}
+
 		source := volumes[i].Ephemeral
 		if source == nil || source.VolumeClaimTemplate == nil {
 			continue
 		}
+
 		template := source.VolumeClaimTemplate
 		mapEphemeralClass(ephemeralPVCName(&local.ObjectMeta, volumes[i].Name), template, env)
 		if ref := template.Spec.DataSourceRef; ref != nil && ref.Namespace != nil && *ref.Namespace == local.Namespace {
@@ -141,6 +145,7 @@ func fitHostname(spec *corev1.PodSpec, local *corev1.Pod, env Env) {
 	if spec.SetHostnameAsFQDN == nil || !*spec.SetHostnameAsFQDN || spec.Subdomain == "" {
 		return
 	}
+
 	host := cmp.Or(spec.Hostname, local.Name)
 	domain := env.DNS.domain()
 	fqdn := func(namespace string) string { return host + "." + spec.Subdomain + "." + namespace + ".svc." + domain }

@@ -25,10 +25,12 @@ func MirrorImage(image string, lists ...[]v1alpha1.ImageMirror) string {
 				out = m.Replacement + rest
 			}
 		}
+
 		if out != "" {
 			return out
 		}
 	}
+
 	return image
 }
 
@@ -46,6 +48,7 @@ func fullImageName(image string) string {
 	if !strings.Contains(path, "/") {
 		path = "library/" + path
 	}
+
 	return hub + "/" + path
 }
 

@@ -24,27 +24,33 @@ func Ingress(local *networkingv1.Ingress, env Env) *networkingv1.Ingress {
 	if env.IngressClass == "" {
 		return nil
 	}
+
 	spec := *local.Spec.DeepCopy()
 	spec.IngressClassName = &env.IngressClass
 	if spec.DefaultBackend != nil && !isSupportedBackend(spec.DefaultBackend, env) {
 		spec.DefaultBackend = nil
 	}
+
 	spec.Rules = nil
 	for _, rule := range local.Spec.Rules {
 		if isSupportedRule(&rule, env) {
 			spec.Rules = append(spec.Rules, *rule.DeepCopy())
 		}
 	}
+
 	if len(spec.Rules) == 0 && spec.DefaultBackend == nil {
 		return nil
 	}
+
 	secretName := func(secret string) string { return secret }
 	if env.OtherName != nil {
 		secretName = func(secret string) string { return env.OtherName(true, secret) }
 	}
+
 	for i := range spec.TLS {
 		spec.TLS[i].SecretName = secretName(spec.TLS[i].SecretName)
 	}
+
 	twin := &networkingv1.Ingress{ObjectMeta: twinMeta(&local.ObjectMeta, env), Spec: spec}
 	for key, value := range twin.Annotations {
 		if key == annotationIngressClass || isCertManagerAnnotation(key) {
@@ -56,6 +62,7 @@ func Ingress(local *networkingv1.Ingress, env Env) *networkingv1.Ingress {
 			}
 		}
 	}
+
 	return twin
 }
 
@@ -92,6 +99,7 @@ func IngressServices(ingress *networkingv1.Ingress) []string {
 			names = append(names, backend.Service.Name)
 		}
 	}
+
 	add(ingress.Spec.DefaultBackend)
 	for _, rule := range ingress.Spec.Rules {
 		if rule.HTTP != nil {
@@ -122,9 +130,11 @@ func IngressSecrets(ingress *networkingv1.Ingress) []string {
 			seen[name] = true
 		}
 	}
+
 	for _, tls := range ingress.Spec.TLS {
 		add(tls.SecretName)
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(ingress.Annotations)) {
 		if name, ok := annotatedSecret(key, ingress.Annotations[key], ingress.Namespace); ok {
 			add(name)

@@ -39,6 +39,7 @@ func localIngress(change func(*networkingv1.Ingress)) *networkingv1.Ingress {
 		},
 		Status: networkingv1.IngressStatus{LoadBalancer: networkingv1.IngressLoadBalancerStatus{Ingress: []networkingv1.IngressLoadBalancerIngress{{IP: "192.0.2.1"}}}},
 	}
+
 	if change != nil {
 		change(in)
 	}
@@ -116,6 +117,7 @@ func TestIngress(t *testing.T) {
 				Annotations: withArgoIgnore(map[string]string{v1alpha1.AnnotationOriginUID: "ingress-1",
 					v1alpha1.AnnotationOriginNamespace: "shop"}),
 			}
+
 			want.Spec.IngressClassName = new("tenants")
 			want.Status = networkingv1.IngressStatus{}
 			if row.want != nil {
@@ -124,6 +126,7 @@ func TestIngress(t *testing.T) {
 			if row.none {
 				want = nil
 			}
+
 			got := Ingress(local, env)
 			if diff := gocmp.Diff(want, got); diff != "" {
 				t.Errorf("twin (-want +got):\n%s", diff)
@@ -136,6 +139,7 @@ func TestIngress(t *testing.T) {
 			}
 		})
 	}
+
 	if got := Ingress(localIngress(nil), testEnv()); got != nil {
 		t.Errorf("a provider that serves no Ingress gets %v", got)
 	}
@@ -165,9 +169,11 @@ func TestIngress_AnnotatedSecrets(t *testing.T) {
 			DefaultBackend: &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web"}},
 		},
 	}
+
 	if diff := gocmp.Diff([]string{"tls", "users", "ca"}, IngressSecrets(local)); diff != "" {
 		t.Errorf("Secrets (-want +got):\n%s", diff)
 	}
+
 	env := Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e", IngressClass: "edge"}
 	got := Ingress(local, env).Annotations
 	if got[nginx+"auth-secret"] != "users" || got[nginx+"auth-tls-secret"] != "shop-1f2e/ca" ||

@@ -19,6 +19,7 @@ func parseIPBlock(b *networkingv1.IPBlock) (ipBlock, bool) {
 	if err != nil {
 		return ipBlock{}, false
 	}
+
 	out := ipBlock{cidr: cidr.Masked()}
 	for _, text := range b.Except {
 		except, err := netip.ParsePrefix(text)
@@ -57,10 +58,12 @@ func (b ipBlock) translate(v View) (ipBlock, bool) {
 	if !b.overlaps(v.Home) {
 		return ipBlock{}, false
 	}
+
 	out := ipBlock{cidr: v.Peer}
 	if isSubnet(b.cidr, v.Home) {
 		out.cidr = translatePrefix(b.cidr, v)
 	}
+
 	for _, e := range b.except {
 		if !isSubnet(e, v.Home) {
 			continue // outside the view
@@ -71,6 +74,7 @@ func (b ipBlock) translate(v View) (ipBlock, bool) {
 		}
 		out.except = append(out.except, e)
 	}
+
 	return out, true
 }
 
@@ -98,6 +102,7 @@ func translateIPBlock(b ipBlock, views []View) []ipBlock {
 		if v.Home == v.Peer {
 			continue
 		}
+
 		insideView = insideView || isSubnet(b.cidr, v.Home) || isSubnet(b.cidr, v.Peer)
 		coversHome := b.covers(v.Home)
 		if coversHome && b.covers(v.Peer) {
@@ -110,6 +115,7 @@ func translateIPBlock(b ipBlock, views []View) []ipBlock {
 			rest.except = append(slices.Clone(rest.except), v.Peer)
 		}
 	}
+
 	if insideView {
 		return translated
 	}
@@ -124,15 +130,18 @@ func translateNetworks(b ipBlock, blocks []ipBlock, networks []View) []ipBlock {
 		if b.covers(v.Home) && b.covers(v.Peer) {
 			continue
 		}
+
 		blocks = slices.DeleteFunc(blocks, func(other ipBlock) bool { return isSubnet(other.cidr, v.Peer) })
 		for i := range blocks {
 			if blocks[i].overlaps(v.Peer) {
 				blocks[i].except = append(slices.Clone(blocks[i].except), v.Peer)
 			}
 		}
+
 		if part, ok := b.translate(v); ok {
 			aliases = append(aliases, part)
 		}
 	}
+
 	return append(blocks, aliases...)
 }

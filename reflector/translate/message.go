@@ -31,6 +31,7 @@ func LocalizeMessage(message, remote, home string) string {
 	if remote == "" || remote == home || !strings.Contains(message, remote) {
 		return message
 	}
+
 	var out strings.Builder
 	before := byte(' ')
 	for {
@@ -42,6 +43,7 @@ func LocalizeMessage(message, remote, home string) string {
 		if i > 0 {
 			before = message[i-1]
 		}
+
 		end := i + len(remote)
 		out.WriteString(message[:i])
 		if isNameChar(before) || (end < len(message) && isNameChar(message[end])) {
@@ -49,6 +51,7 @@ func LocalizeMessage(message, remote, home string) string {
 		} else {
 			out.WriteString(home)
 		}
+
 		before = message[end-1]
 		message = message[end:]
 	}
@@ -75,9 +78,11 @@ func localizeStatuses(list []corev1.ContainerStatus, remote, home string) []core
 			list = append([]corev1.ContainerStatus(nil), list...)
 			copied = true
 		}
+
 		list[i].State = state
 		list[i].LastTerminationState = last
 	}
+
 	return list
 }
 
@@ -90,6 +95,7 @@ func localizeState(s corev1.ContainerState, remote, home string) corev1.Containe
 			s.Waiting = &waiting
 		}
 	}
+
 	if s.Terminated != nil {
 		message := truncateMessage(s.Terminated.Message)
 		if !hasTerminationLog(s.Terminated.Reason) {
@@ -101,6 +107,7 @@ func localizeState(s corev1.ContainerState, remote, home string) corev1.Containe
 			s.Terminated = &terminated
 		}
 	}
+
 	return s
 }
 

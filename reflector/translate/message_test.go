@@ -31,6 +31,7 @@ func TestLocalizeMessage(t *testing.T) {
 			}
 		})
 	}
+
 	if got := LocalizeMessage(strings.Repeat("é", maxMessageBytes), "app-8f3c1d2e", "app"); len(got) > maxMessageBytes ||
 		!utf8.ValidString(got) || !strings.HasSuffix(got, "é…") {
 		t.Errorf("a long message was truncated to %d bytes, ending in %q", len(got), got[max(0, len(got)-8):])

@@ -32,10 +32,12 @@ func NetworkPolicy(local *networkingv1.NetworkPolicy, env Env) *networkingv1.Net
 		dropUnreflectedLabels(&twin.Spec.PodSelector)
 		return twin
 	}
+
 	t := policyTranslator{Env: env, namespace: local.Namespace}
 	if env.Views != nil {
 		t.views = env.Views()
 	}
+
 	for i := range local.Spec.Ingress {
 		rule := &local.Spec.Ingress[i]
 		if from, ok := t.peers(rule.From); ok {
@@ -44,6 +46,7 @@ func NetworkPolicy(local *networkingv1.NetworkPolicy, env Env) *networkingv1.Net
 			})
 		}
 	}
+
 	t.egress = true
 	for i := range local.Spec.Egress {
 		rule := &local.Spec.Egress[i]
@@ -53,6 +56,7 @@ func NetworkPolicy(local *networkingv1.NetworkPolicy, env Env) *networkingv1.Net
 			})
 		}
 	}
+
 	return twin
 }
 
@@ -119,6 +123,7 @@ func (t *policyTranslator) peers(local []networkingv1.NetworkPolicyPeer) (twins 
 	if len(local) == 0 {
 		return nil, true
 	}
+
 	for i := range local {
 		if local[i].IPBlock != nil {
 			twins = append(twins, t.ipBlockPeers(local[i].IPBlock)...)
@@ -150,18 +155,22 @@ func (t *policyTranslator) selectorPeers(local *networkingv1.NetworkPolicyPeer) 
 			return nil
 		}
 	}
+
 	namespaces := []string{t.namespace}
 	if local.NamespaceSelector != nil {
 		namespaces = t.matchingNamespaces(local.NamespaceSelector)
 	}
+
 	var out []networkingv1.NetworkPolicyPeer
 	if isReflectedSelector(local.PodSelector) {
 		out = t.twinPeers(local, namespaces)
 	}
+
 	var homeCIDRs []netip.Prefix
 	if selectsAllPods(local) && t.HomeRanges != nil {
 		homeCIDRs = t.HomeRanges()
 	}
+
 	for _, r := range t.reachableCIDRs(homeCIDRs) {
 		out = append(out, t.ipBlockPeers(&networkingv1.IPBlock{CIDR: r.String()})...)
 	}
@@ -198,6 +207,7 @@ func (t *policyTranslator) twinPeers(local *networkingv1.NetworkPolicyPeer, name
 	if local.NamespaceSelector == nil {
 		return []networkingv1.NetworkPolicyPeer{{PodSelector: local.PodSelector.DeepCopy()}}
 	}
+
 	var names []string
 	var nameservers []networkingv1.NetworkPolicyPeer
 	for _, ns := range namespaces {
@@ -211,9 +221,11 @@ func (t *policyTranslator) twinPeers(local *networkingv1.NetworkPolicyPeer, name
 			nameservers = addressPeers(t.DNS.Nameservers)
 		}
 	}
+
 	if len(names) == 0 {
 		return nil
 	}
+
 	slices.Sort(names)
 	return append([]networkingv1.NetworkPolicyPeer{{
 		PodSelector: local.PodSelector.DeepCopy(),
@@ -238,6 +250,7 @@ func (t *policyTranslator) homePodAddresses(namespaces []string, pods labels.Sel
 	if t.HomePods == nil {
 		return nil
 	}
+
 	var out []netip.Addr
 	for _, ns := range namespaces {
 		for _, a := range t.HomePods(ns, pods) {
@@ -253,6 +266,7 @@ func (t *policyTranslator) homePodAddresses(namespaces []string, pods labels.Sel
 			}
 		}
 	}
+
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out)
 }
@@ -295,9 +309,11 @@ func withDefaults(spec *networkingv1.NetworkPolicySpec) *networkingv1.NetworkPol
 	out.PolicyTypes = policyTypes(spec)
 	out.Ingress = slices.Clone(spec.Ingress)
 	out.Egress = slices.Clone(spec.Egress)
+
 	for i := range out.Ingress {
 		out.Ingress[i].Ports = portsWithDefaults(out.Ingress[i].Ports)
 	}
+
 	for i := range out.Egress {
 		out.Egress[i].Ports = portsWithDefaults(out.Egress[i].Ports)
 	}

@@ -42,6 +42,7 @@ func isAllowed(policies []*networkingv1.NetworkPolicy, target, other podIdentity
 			!slices.Contains(policyTypes(&p.Spec), direction) {
 			continue
 		}
+
 		selected = true
 		if direction == networkingv1.PolicyTypeIngress {
 			for _, r := range p.Spec.Ingress {
@@ -51,12 +52,14 @@ func isAllowed(policies []*networkingv1.NetworkPolicy, target, other podIdentity
 			}
 			continue
 		}
+
 		for _, r := range p.Spec.Egress {
 			if sameService(r.To, p.Namespace, other) && portsMatch(r.Ports, port) {
 				return true
 			}
 		}
 	}
+
 	return !selected
 }
 
@@ -78,6 +81,7 @@ func sameService(peers []networkingv1.NetworkPolicyPeer, namespace string, other
 		if p.NamespaceSelector == nil {
 			return other.namespace == namespace
 		}
+
 		return selectorMatches(p.NamespaceSelector, other.namespaceLabels)
 	})
 }
@@ -121,29 +125,35 @@ func newClusterPair(d random) *clusterPair {
 	for _, name := range []string{"shop", "blog", "private", "kube-system"} {
 		w.namespaces[name] = labels.Set{corev1.LabelMetadataName: name, "team": anyOf(d, "red", "blue")}
 	}
+
 	homePods := View{prefix("10.1.0.0/16"), anyOf(d, prefix("10.1.0.0/16"), prefix("100.71.0.0/16"))}
 	peerPods := View{prefix("100.64.0.0/16"), anyOf(d, prefix("10.3.0.0/16"), prefix("100.64.0.0/16"))}
 	if homePods.Home != homePods.Peer && d.oneIn(2) {
 		peerPods.Peer = prefix("10.1.0.0/16") // both clusters use it
 	}
+
 	w.views = []View{homePods, peerPods, {prefix("fd00:1::/48"), prefix("fd00:a::/48")}}
 	w.cidrsKnown = d.oneIn(2)
 	for i := range 8 {
 		w.addHomePod(i)
 	}
+
 	for i := range 5 {
 		w.addTwin(i)
 	}
+
 	for _, a := range []string{"192.0.2.7", "203.0.113.9", "10.200.0.1", "2001:db8::1"} {
 		f := podIdentity{addr: netip.MustParseAddr(a)}
 		w.endpoints = append(w.endpoints, trafficEndpoint{name: a, home: f, peer: f, ingress: true})
 	}
+
 	dns := podIdentity{namespace: "kube-system", namespaceLabels: w.namespaces["kube-system"],
 		podLabels: labels.Set{"app": "dns"}, addr: netip.MustParseAddr("100.64.0.53")}
 	dnsAtPeer := dns
 	dnsAtPeer.namespaceLabels = labels.Set{corev1.LabelMetadataName: "kube-system"}
 	dnsAtPeer.addr = w.atPeer(dns.addr)
 	w.endpoints = append(w.endpoints, trafficEndpoint{name: "DNS", home: dns, peer: dnsAtPeer})
+
 	for i := range 1 + d.IntN(4) {
 		w.policies = append(w.policies, w.policy(i))
 	}
@@ -188,6 +198,7 @@ func (w *clusterPair) addTwin(i int) {
 	set := w.podLabels()
 	w.locals = append(w.locals, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "twin", Labels: set,
 		UID: types.UID(fmt.Sprint(i))}})
+
 	w.twins = append(w.twins, trafficEndpoint{
 		name: fmt.Sprint("twin ", i), ingress: true,
 		home: podIdentity{namespace: ns, namespaceLabels: w.namespaces[ns], podLabels: set, addr: a},
@@ -205,6 +216,7 @@ func (w *clusterPair) env(namespace string) Env {
 		remote, ok := w.tenant[local]
 		return remote, ok
 	}
+
 	env.Namespaces = func(s labels.Selector) (out []string) {
 		for name, set := range w.namespaces {
 			if s.Matches(set) {
@@ -213,6 +225,7 @@ func (w *clusterPair) env(namespace string) Env {
 		}
 		return out
 	}
+
 	env.HomePods = func(namespace string, s labels.Selector) (out []netip.Addr) {
 		for _, p := range w.endpoints {
 			if p.home.podLabels != nil && p.peer.podLabels == nil && p.home.namespace == namespace && s.Matches(p.home.podLabels) {
@@ -221,10 +234,12 @@ func (w *clusterPair) env(namespace string) Env {
 		}
 		return out
 	}
+
 	if w.cidrsKnown {
 		// IPv6 pods are listed individually
 		env.HomeRanges = func() []netip.Prefix { return []netip.Prefix{w.views[0].Home} }
 	}
+
 	env.Isolated = func(set map[string]string) bool {
 		return slices.ContainsFunc(w.policies, func(p *networkingv1.NetworkPolicy) bool {
 			return p.Namespace == namespace && IsolatesIngress(p) && selectorMatches(&p.Spec.PodSelector, set)
@@ -239,9 +254,11 @@ func (w *clusterPair) policy(i int) *networkingv1.NetworkPolicy {
 	p.Spec.PolicyTypes = anyOf(w.random, nil, []networkingv1.PolicyType{networkingv1.PolicyTypeIngress},
 		[]networkingv1.PolicyType{networkingv1.PolicyTypeEgress},
 		[]networkingv1.PolicyType{networkingv1.PolicyTypeIngress, networkingv1.PolicyTypeEgress})
+
 	for range w.IntN(3) {
 		p.Spec.Ingress = append(p.Spec.Ingress, networkingv1.NetworkPolicyIngressRule{From: w.peers(), Ports: w.ports()})
 	}
+
 	for range w.IntN(3) {
 		p.Spec.Egress = append(p.Spec.Egress, networkingv1.NetworkPolicyEgressRule{To: w.peers(), Ports: w.ports()})
 	}
@@ -252,10 +269,12 @@ func (w *clusterPair) selector() *metav1.LabelSelector {
 	if w.oneIn(2) {
 		return withLabel("app", anyOf(w.random, "web", "db", "dns"))
 	}
+
 	key := anyOf(w.random, "tier", "tier", "app")
 	if w.oneIn(10) {
 		key = corev1.LabelTopologyZone
 	}
+
 	r := metav1.LabelSelectorRequirement{Key: key, Operator: anyOf(w.random, metav1.LabelSelectorOpExists,
 		metav1.LabelSelectorOpDoesNotExist, metav1.LabelSelectorOpIn, metav1.LabelSelectorOpNotIn)}
 	if r.Operator == metav1.LabelSelectorOpIn || r.Operator == metav1.LabelSelectorOpNotIn {
@@ -282,6 +301,7 @@ func (w *clusterPair) peers() (peers []networkingv1.NetworkPolicyPeer) {
 		}
 		peers = append(peers, p)
 	}
+
 	return peers
 }
 
@@ -326,6 +346,7 @@ func (w *clusterPair) providerPolicies(remote string) []*networkingv1.NetworkPol
 	for _, v := range []View{w.views[0], w.views[2]} {
 		from = append(from, networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: v.Peer.String()}})
 	}
+
 	allow.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{From: from}}
 	deny := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: remote}}
 	deny.Spec.PodSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: v1alpha1.LabelIsolated,
@@ -346,12 +367,15 @@ func TestNetworkPolicy_PreservesSemantics(t *testing.T) {
 			checkBlocks(t, twin)
 			atPeer = append(atPeer, twin)
 		}
+
 		for _, remote := range w.tenant {
 			atPeer = append(atPeer, w.providerPolicies(remote)...)
 		}
+
 		for i, local := range w.locals {
 			w.twins[i].peer.podLabels = labels.Merge(Twin(local, w.env(local.Namespace)).Labels, labels.Set{corev1.LabelTopologyZone: "a"})
 		}
+
 		for i, twin := range w.twins {
 			isolated := w.env(twin.home.namespace).Isolated(w.locals[i].Labels)
 			for _, other := range append(w.endpoints, w.twins...) {
@@ -359,6 +383,7 @@ func TestNetworkPolicy_PreservesSemantics(t *testing.T) {
 					if direction == networkingv1.PolicyTypeIngress && (!other.ingress || (other.home.podLabels == nil && !isolated)) {
 						continue // DNS opens no connections, and a provider blocks external ingress by default
 					}
+
 					for _, port := range probePorts() {
 						home := isAllowed(w.policies, twin.home, other.home, direction, port)
 						peer := isAllowed(atPeer, twin.peer, other.peer, direction, port)
@@ -372,6 +397,7 @@ func TestNetworkPolicy_PreservesSemantics(t *testing.T) {
 			}
 		}
 	}
+
 	if verdicts[true] < 1000 || verdicts[false] < 1000 {
 		t.Errorf("too few verdicts of one kind: %v", verdicts)
 	}
@@ -393,10 +419,12 @@ func checkBlocks(t *testing.T, p *networkingv1.NetworkPolicy) {
 		if peer.IPBlock == nil {
 			continue
 		}
+
 		b, ok := parseIPBlock(peer.IPBlock)
 		for _, e := range b.except {
 			ok = ok && isSubnet(e, b.cidr) && e != b.cidr
 		}
+
 		if !ok {
 			t.Fatalf("block %+v", peer.IPBlock)
 		}

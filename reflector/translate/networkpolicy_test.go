@@ -25,6 +25,7 @@ func policyEnv() Env {
 	env.Views = func() []View {
 		return []View{{prefix("10.1.0.0/16"), prefix("100.71.0.0/16")}, {prefix("100.64.0.0/16"), prefix("10.1.0.0/16")}}
 	}
+
 	env.MapOwn = func(a netip.Addr) netip.Addr {
 		if !prefix("10.1.0.0/16").Contains(a) {
 			return netip.Addr{}
@@ -32,6 +33,7 @@ func policyEnv() Env {
 		b := a.As4()
 		return netip.AddrFrom4([4]byte{100, 71, b[2], b[3]})
 	}
+
 	env.Namespaces = func(s labels.Selector) (out []string) {
 		for _, name := range names {
 			if s.Matches(labels.Set{corev1.LabelMetadataName: name}) {
@@ -40,6 +42,7 @@ func policyEnv() Env {
 		}
 		return out
 	}
+
 	env.HomePods = func(namespace string, s labels.Selector) (out []netip.Addr) {
 		for i, name := range names {
 			if name == namespace && s.Matches(labels.Set{"app": "web"}) {
@@ -48,6 +51,7 @@ func policyEnv() Env {
 		}
 		return out
 	}
+
 	env.TenantNamespace = func(local string) (string, bool) {
 		return "tenant-" + local, local == "shop" || local == "blog"
 	}
@@ -128,6 +132,7 @@ func TestNetworkPolicy_Peers(t *testing.T) {
 					Ingress: []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{row.peer}}},
 					Egress:  []networkingv1.NetworkPolicyEgressRule{{To: []networkingv1.NetworkPolicyPeer{row.peer}}},
 				}}
+
 			before := local.DeepCopy()
 			twin := NetworkPolicy(local, policyEnv())
 			var in, out []string
@@ -136,11 +141,13 @@ func TestNetworkPolicy_Peers(t *testing.T) {
 					in = append(in, peerText(p))
 				}
 			}
+
 			for _, rule := range twin.Spec.Egress {
 				for _, p := range rule.To {
 					out = append(out, peerText(p))
 				}
 			}
+
 			if diff := gocmp.Diff([]string{row.in, row.out}, []string{strings.Join(in, " "), strings.Join(out, " ")}); diff != "" {
 				t.Errorf("in and out (-want +got):\n%s", diff)
 			}
@@ -160,6 +167,7 @@ func TestNetworkPolicy_AllPods(t *testing.T) {
 	env.HomeRanges = func() []netip.Prefix {
 		return []netip.Prefix{prefix("10.1.0.0/31"), prefix("10.1.0.2/32"), prefix("10.9.0.0/16")} // the peer does not see the last
 	}
+
 	local := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
 	for want, peer := range map[string]networkingv1.NetworkPolicyPeer{
 		"tenant-blog,tenant-shop/<none> 100.71.0.0/31 100.71.0.2/32 100.71.0.3/32 100.71.0.4/32": {
@@ -193,6 +201,7 @@ func TestNetworkPolicy_Spec(t *testing.T) {
 			{}, {Ports: []networkingv1.NetworkPolicyPort{{Protocol: &udp, Port: &port}, {EndPort: &end}}},
 		}},
 	}
+
 	twin := NetworkPolicy(local, policyEnv())
 	want := local.Spec.DeepCopy()
 	want.PolicyTypes = []networkingv1.PolicyType{networkingv1.PolicyTypeIngress}
@@ -203,6 +212,7 @@ func TestNetworkPolicy_Spec(t *testing.T) {
 		twin.Annotations[v1alpha1.AnnotationOriginUID] != "np-1" {
 		t.Errorf("metadata %+v", twin.ObjectMeta)
 	}
+
 	local.Spec.PodSelector.MatchLabels[corev1.LabelTopologyZone] = "a"
 	twin = NetworkPolicy(local, policyEnv())
 	if got := metav1.FormatLabelSelector(&twin.Spec.PodSelector); got != "app=web" || len(twin.Spec.Ingress) != 0 ||
@@ -218,6 +228,7 @@ func TestNetworkPolicyEqual(t *testing.T) {
 			Ingress: []networkingv1.NetworkPolicyIngressRule{{Ports: []networkingv1.NetworkPolicyPort{{}}}},
 			Egress:  []networkingv1.NetworkPolicyEgressRule{{Ports: []networkingv1.NetworkPolicyPort{{}}}},
 		}}
+
 	want := NetworkPolicy(local, policyEnv())
 	stored := want.DeepCopy()
 	tcp := corev1.ProtocolTCP
@@ -229,6 +240,7 @@ func TestNetworkPolicyEqual(t *testing.T) {
 	if !NetworkPolicyEqual(want, stored) {
 		t.Error("API defaults count as a difference")
 	}
+
 	for name, change := range map[string]func(*networkingv1.NetworkPolicy){
 		"type":     func(p *networkingv1.NetworkPolicy) { p.Spec.PolicyTypes = p.Spec.PolicyTypes[:1] },
 		"selector": func(p *networkingv1.NetworkPolicy) { p.Spec.PodSelector = *withLabel("app", "db") },
@@ -276,10 +288,12 @@ func TestTranslateIPBlock(t *testing.T) {
 			if !ok {
 				t.Fatal("invalid block")
 			}
+
 			var got []string
 			for _, b := range translateIPBlock(b, policyEnv().Views()) {
 				got = append(got, peerText(networkingv1.NetworkPolicyPeer{IPBlock: b.toAPI()}))
 			}
+
 			if diff := gocmp.Diff(row.want, strings.Join(got, " ")); diff != "" {
 				t.Errorf("blocks (-want +got):\n%s", diff)
 			}

@@ -40,6 +40,7 @@ func appliesInPeer(r corev1.NodeSelectorRequirement, env Env) bool {
 	case r.Operator == corev1.NodeSelectorOpIn:
 		return env.PoolHasLabel(r.Key, r.Values)
 	}
+
 	return env.PoolHasLabel(r.Key, nil)
 }
 
@@ -54,6 +55,7 @@ func translateNodeRequirements(spec *corev1.PodSpec, env Env) {
 			spec.Affinity.NodeAffinity = nil
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(spec.NodeSelector)) {
 		if isPlatformLabel(key) {
 			continue
@@ -64,6 +66,7 @@ func translateNodeRequirements(spec *corev1.PodSpec, env Env) {
 			requireInAllTerms(spec, r)
 		}
 	}
+
 	if len(spec.NodeSelector) == 0 {
 		spec.NodeSelector = nil
 	}
@@ -76,10 +79,12 @@ func requiredInPeer(required *corev1.NodeSelector, env Env) *corev1.NodeSelector
 	if required == nil {
 		return nil
 	}
+
 	terms := slices.DeleteFunc(slices.Clone(required.NodeSelectorTerms), func(t corev1.NodeSelectorTerm) bool { return excludesNode(t, env) })
 	if len(terms) == 0 { // the pod was bound, so the virtual node must have labels that Spillway has not set
 		terms = required.NodeSelectorTerms
 	}
+
 	for i := range terms {
 		terms[i].MatchFields = nil
 		terms[i].MatchExpressions = slices.DeleteFunc(terms[i].MatchExpressions, func(r corev1.NodeSelectorRequirement) bool { return !appliesInPeer(r, env) })
@@ -96,12 +101,14 @@ func excludesNode(term corev1.NodeSelectorTerm, env Env) bool {
 	if env.NodeLabels == nil {
 		return false
 	}
+
 	term.MatchExpressions = slices.DeleteFunc(slices.Clone(term.MatchExpressions), func(r corev1.NodeSelectorRequirement) bool {
 		return appliesInPeer(r, env) || strings.HasPrefix(r.Key, v1alpha1.LabelMaxPodPrefix)
 	})
 	if len(term.MatchExpressions)+len(term.MatchFields) == 0 {
 		return false
 	}
+
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: env.NodeName, Labels: env.NodeLabels}}
 	matches, _ := nodeaffinity.NewLazyErrorNodeSelector(&corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{term}}).Match(node)
 	return !matches

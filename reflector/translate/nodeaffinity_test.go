@@ -22,6 +22,7 @@ func TestTwin_NodeRequirements(t *testing.T) {
 		{"pool": "a", capacityType: "on-demand", instanceType: "c8", "env": "cloud", "disk": "nvme"},
 		{"pool": "b", capacityType: "on-demand", instanceType: "c8"},
 	}
+
 	terms := nodepool.Terms{LabelDigests: nodepool.LabelDigests(nodes[:2])}
 	env := Env{NodeName: "spillway-cloud", Terms: Terms{Nodes: map[string]string{"pool": "a"}}, Pool: Pool{Name: "a", Grows: true},
 		NodeLabels:   labels.Set{"env": "prod", "disk": "nvme", instanceType: "c8", "spillway.dev/peer": "cloud"},
@@ -51,6 +52,7 @@ func TestTwin_NodeRequirements(t *testing.T) {
 			if err := yaml.UnmarshalStrict([]byte("{"+row.spec+"}"), &local.Spec); err != nil {
 				t.Fatal(err)
 			}
+
 			twin := Twin(&local, env)
 			got := ""
 			for i, labels := range nodes {
@@ -58,6 +60,7 @@ func TestTwin_NodeRequirements(t *testing.T) {
 					got += string(rune('0' + i))
 				}
 			}
+
 			if got != row.want {
 				t.Errorf("%s: the twin fits the nodes %q, want %q: %v", name, got, row.want, twin.Spec.Affinity)
 			}

@@ -13,6 +13,7 @@ func exemptAPIServerFromProxy(c *corev1.Container, env Env) {
 	if !slices.Contains(c.Env, corev1.EnvVar{Name: "KUBERNETES_SERVICE_HOST", Value: apiHost}) {
 		return
 	}
+
 	for _, name := range [...]string{"NO_PROXY", "no_proxy"} {
 		last := -1
 		for i := range c.Env {
@@ -20,6 +21,7 @@ func exemptAPIServerFromProxy(c *corev1.Container, env Env) {
 				last = i
 			}
 		}
+
 		switch {
 		case last < 0 && hasEnvVar(nil, c.EnvFrom, name, env): // the kubelet expands variables from envFrom
 			c.Env = append(c.Env, corev1.EnvVar{Name: name, Value: "$(" + name + ")," + apiHost})

@@ -79,12 +79,14 @@ func sameMeta(want, have *metav1.ObjectMeta) bool {
 	if len(have.Labels) == len(want.Labels) && len(have.Annotations) == len(want.Annotations) {
 		return true
 	}
+
 	managed := parseManagedKeys(have.ManagedFields)
 	for key := range have.Labels {
 		if _, ok := want.Labels[key]; !ok && managed.hasLabel(key) {
 			return false
 		}
 	}
+
 	for key := range have.Annotations {
 		if _, ok := want.Annotations[key]; !ok && managed.hasAnnotation(key) {
 			return false

@@ -47,11 +47,13 @@ func TestConfigMap(t *testing.T) {
 		},
 		Data: map[string]string{"a": "1"}, BinaryData: map[string][]byte{"b": {2}},
 	}
+
 	local := settingsConfigMap()
 	got := ConfigMap(local, testEnv())
 	if diff := gocmp.Diff(want, got); diff != "" {
 		t.Errorf("twin (-want +got):\n%s", diff)
 	}
+
 	got.BinaryData["b"][0] = 9
 	got.Data["a"] = "9"
 	if local.BinaryData["b"][0] != 2 || local.Data["a"] != "1" {
@@ -94,6 +96,7 @@ func TestConfigMapEqual(t *testing.T) {
 			if row.change != nil {
 				row.change(local, have)
 			}
+
 			want := ConfigMap(local, testEnv())
 			if equal := ConfigMapEqual(want, have); equal != row.equal {
 				t.Errorf("equal %v, want %v", equal, row.equal)
@@ -112,20 +115,24 @@ func TestSecret(t *testing.T) {
 		}},
 		Type: corev1.SecretTypeServiceAccountToken, Data: map[string][]byte{"token": []byte("t")},
 	}
+
 	got := Secret(local, testEnv())
 	want := withArgoIgnore(map[string]string{"note": "x", v1alpha1.AnnotationOriginUID: "", v1alpha1.AnnotationOriginNamespace: "shop"})
 	if got.Type != corev1.SecretTypeOpaque || !maps.Equal(got.Annotations, want) {
 		t.Errorf("type %s, annotations %v: the provider's token controller would delete the Secret", got.Type, got.Annotations)
 	}
+
 	have := got.DeepCopy()
 	have.Type = ""
 	if !SecretEqual(got, have) || SecretReplace(got, have) {
 		t.Error("an empty type should equal Opaque")
 	}
+
 	have.Type = corev1.SecretTypeTLS
 	if SecretEqual(got, have) || !SecretReplace(got, have) {
 		t.Error("a different type should need a replacement")
 	}
+
 	have = got.DeepCopy()
 	have.Data["token"] = []byte("u")
 	if SecretEqual(got, have) || SecretReplace(got, have) {

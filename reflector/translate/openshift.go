@@ -25,6 +25,7 @@ func ClearAllocatedLevel(spec *corev1.PodSpec, ns *corev1.Namespace) (changed bo
 			!slices.Equal(levelParts(options.Level), levelParts(ns.Annotations[AnnotationSCCLevel])) {
 			return options
 		}
+
 		options.Level = ""
 		changed = true
 		if *options == (corev1.SELinuxOptions{}) {
@@ -32,9 +33,11 @@ func ClearAllocatedLevel(spec *corev1.PodSpec, ns *corev1.Namespace) (changed bo
 		}
 		return options
 	}
+
 	if sc := spec.SecurityContext; sc != nil {
 		sc.SELinuxOptions = withoutLevel(sc.SELinuxOptions)
 	}
+
 	eachContainer(spec, func(c *corev1.Container) {
 		if sc := c.SecurityContext; sc != nil {
 			sc.SELinuxOptions = withoutLevel(sc.SELinuxOptions)
@@ -64,6 +67,7 @@ func ClearAllocatedIDs(spec *corev1.PodSpec, ns *corev1.Namespace) (changed bool
 			changed = true
 		}
 	})
+
 	if inIDBlocks(pod.RunAsUser, users) {
 		pod.RunAsUser = nil
 		changed = true
@@ -72,6 +76,7 @@ func ClearAllocatedIDs(spec *corev1.PodSpec, ns *corev1.Namespace) (changed bool
 		pod.FSGroup = nil
 		changed = true
 	}
+
 	before := len(pod.SupplementalGroups)
 	pod.SupplementalGroups = slices.DeleteFunc(pod.SupplementalGroups, func(id int64) bool { return inIDBlocks(&id, groups) })
 	return changed || len(pod.SupplementalGroups) < before
@@ -83,11 +88,13 @@ func inIDBlocks(id *int64, blocks string) bool {
 	if id == nil {
 		return false
 	}
+
 	for block := range strings.SplitSeq(blocks, ",") {
 		left, right, hasSize := strings.Cut(block, "/")
 		if !hasSize {
 			left, right, _ = strings.Cut(block, "-")
 		}
+
 		first, firstErr := strconv.ParseInt(strings.TrimSpace(left), 10, 64)
 		last, lastErr := strconv.ParseInt(strings.TrimSpace(right), 10, 64)
 		if hasSize {
@@ -97,5 +104,6 @@ func inIDBlocks(id *int64, blocks string) bool {
 			return true
 		}
 	}
+
 	return false
 }

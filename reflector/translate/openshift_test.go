@@ -49,10 +49,12 @@ func TestClearAllocated(t *testing.T) {
 				AnnotationSCCUsers: tc.users, AnnotationSCCGroups: tc.groups, AnnotationSCCLevel: "s0:c26,c5",
 			}}}
 			spec := parseSpec(t, tc.spec)
+
 			want := parseSpec(t, tc.spec)
 			if tc.want != "" {
 				want = parseSpec(t, tc.want)
 			}
+
 			level := ClearAllocatedLevel(spec, ns)
 			ids := ClearAllocatedIDs(spec, ns)
 			if (level || ids) != (tc.want != "") {

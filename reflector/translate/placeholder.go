@@ -23,10 +23,12 @@ func PlaceholderStatus(local *corev1.Pod, reason, message string, now metav1.Tim
 	if s.StartTime == nil {
 		s.StartTime = &now
 	}
+
 	s.Conditions = slices.Clone(s.Conditions)
 	for _, kind := range [...]corev1.PodConditionType{corev1.PodInitialized, corev1.ContainersReady, corev1.PodReady} {
 		s.Conditions = updateCondition(s.Conditions, corev1.PodCondition{Type: kind, Status: corev1.ConditionTrue, LastTransitionTime: now})
 	}
+
 	s.Conditions = updateCondition(s.Conditions, corev1.PodCondition{
 		Type: v1alpha1.PodConditionOffloaded, Status: corev1.ConditionFalse, Reason: reason, Message: message, LastTransitionTime: now,
 	})

@@ -22,9 +22,11 @@ func TestPlaceholderStatus_IsStable(t *testing.T) {
 	if c := Condition(s.Conditions, corev1.PodReady); c.Status != corev1.ConditionTrue || !c.LastTransitionTime.Equal(&now) {
 		t.Errorf("Ready: %v", c)
 	}
+
 	if Condition(s.Conditions, corev1.PodScheduled) == nil {
 		t.Error("PodScheduled is gone")
 	}
+
 	local.Status = s
 	patch, err := StatusPatch(local, PlaceholderStatus(local, "OffloadNotAllowed", "real nodes only", metav1.NewTime(now.Add(time.Hour))))
 	if patch != nil || err != nil {

@@ -27,6 +27,7 @@ func Twin(local *corev1.Pod, env Env) *corev1.Pod {
 	if isIsolated(local, env) {
 		twin.Labels[v1alpha1.LabelIsolated] = v1alpha1.IsolatedIngress
 	}
+
 	twin.Annotations[v1alpha1.AnnotationImages] = imageHashes(&local.Spec)
 	skipInjectors(twin)
 	applyProtection(twin, local, env)
@@ -51,16 +52,19 @@ func twinMeta(local *metav1.ObjectMeta, env Env) metav1.ObjectMeta {
 		Labels:      make(map[string]string, len(local.Labels)+2),
 		Annotations: make(map[string]string, len(local.Annotations)+5),
 	}
+
 	for key, value := range local.Labels {
 		if isReflectedLabel(key) {
 			meta.Labels[key] = value
 		}
 	}
+
 	for key, value := range local.Annotations {
 		if isReflectedAnnotation(key) {
 			meta.Annotations[key] = value
 		}
 	}
+
 	meta.Labels[v1alpha1.LabelOrigin] = env.Origin
 	meta.Annotations[v1alpha1.AnnotationOriginUID] = string(local.UID)
 	meta.Annotations[v1alpha1.AnnotationOriginNamespace] = local.Namespace
@@ -93,6 +97,7 @@ func isReflectedAnnotation(key string) bool {
 		"kubernetes.io/config.seen": // the peer's kubelet would treat the twin as a mirror pod
 		return false
 	}
+
 	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !isAutoscalerAnnotation(key) && !isToolAnnotation(key) && !isInjectionAnnotation(key)
 }
 
@@ -110,6 +115,7 @@ func twinSpec(local *corev1.Pod, env Env) *corev1.PodSpec {
 	spec.Overhead = nil
 	spec.ReadinessGates = nil
 	translateNodeRequirements(spec, env)
+
 	spec.Tolerations = reflectedTolerations(spec.Tolerations)
 	spec.Affinity = twinAffinity(local, spec)
 	spec.TopologySpreadConstraints = softSpreadConstraints(local, spec.TopologySpreadConstraints)
@@ -117,6 +123,7 @@ func twinSpec(local *corev1.Pod, env Env) *corev1.PodSpec {
 		redirectTokenVolumes(spec, local.UID)
 		useHomeAPIServer(spec, local, env)
 	}
+
 	configureDNS(spec, local.Namespace, env)
 	fitHostname(spec, local, env)
 	dropIdentity(spec)
@@ -138,10 +145,12 @@ func zeroContainerRequests(spec *corev1.PodSpec) {
 	if spec.Resources == nil {
 		return
 	}
+
 	for _, name := range [...]corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
 		if _, ok := spec.Resources.Requests[name]; !ok {
 			continue
 		}
+
 		eachContainer(spec, func(c *corev1.Container) {
 			if c.Resources.Requests == nil {
 				c.Resources.Requests = corev1.ResourceList{}
@@ -161,6 +170,7 @@ func patchSpec(spec *corev1.PodSpec, patch TwinPatch) {
 		}
 		maps.Copy(spec.NodeSelector, patch.NodeSelector)
 	}
+
 	for i := range patch.Tolerations {
 		same := func(t corev1.Toleration) bool { return t.MatchToleration(&patch.Tolerations[i]) }
 		if j := slices.IndexFunc(spec.Tolerations, same); j >= 0 {
@@ -169,6 +179,7 @@ func patchSpec(spec *corev1.PodSpec, patch TwinPatch) {
 			spec.Tolerations = append(spec.Tolerations, *patch.Tolerations[i].DeepCopy())
 		}
 	}
+
 	if toleratesAll(spec.Tolerations) {
 		keepOffVirtualNodes(spec)
 	}
@@ -189,6 +200,7 @@ func overrideEnv(c *corev1.Container, variables map[string]string) {
 			added = append(added, override)
 			continue
 		}
+
 		for i := range c.Env {
 			if c.Env[i].Name == name {
 				c.Env[i] = override

@@ -19,6 +19,7 @@ func applyPool(twin *corev1.Pod, pool Pool) {
 	if pool.Name == "" {
 		return
 	}
+
 	twin.Labels[v1alpha1.LabelPool] = pool.Name
 	maps.DeleteFunc(twin.Labels, isKueueKey)
 	maps.DeleteFunc(twin.Annotations, isKueueKey)
@@ -28,6 +29,7 @@ func applyPool(twin *corev1.Pod, pool Pool) {
 			twin.Spec.Tolerations = append(twin.Spec.Tolerations, t)
 		}
 	}
+
 	if !pool.Grows {
 		preventScaleUp(&twin.Spec)
 	}

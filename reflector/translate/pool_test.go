@@ -58,6 +58,7 @@ func TestTwin_PreventScaleUp(t *testing.T) {
 					t.Errorf("fits %s: %v, %v", arch, fits, err)
 				}
 			}
+
 			if got := requiredNodeTerms(&twin.Spec)[0].MatchFields != nil; got != row.prevented {
 				t.Errorf("has a field requirement: %v", got)
 			}

@@ -31,6 +31,7 @@ func protectionAnnotations(local *corev1.Pod, env Env) [2]protectionAnnotation {
 			}
 		}
 	}
+
 	return [...]protectionAnnotation{{autoscaler.AnnotationSafeToEvict, safeToEvict}, {autoscaler.AnnotationDoNotDisrupt, doNotDisrupt}}
 }
 
@@ -49,6 +50,7 @@ func protectionDrift(local, twin *corev1.Pod, env Env, annotations patchMap) pat
 	if env.Terms.Protection == "" || metav1.HasLabel(twin.ObjectMeta, v1alpha1.LabelHoldExpired) {
 		return annotations
 	}
+
 	for _, a := range protectionAnnotations(local, env) {
 		switch {
 		case twin.Annotations[a.key] == a.value:
@@ -59,5 +61,6 @@ func protectionDrift(local, twin *corev1.Pod, env Env, annotations patchMap) pat
 			annotations = setKey(annotations, a.key, nil)
 		}
 	}
+
 	return annotations
 }

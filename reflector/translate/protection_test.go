@@ -62,6 +62,7 @@ func TestDrift_Protection(t *testing.T) {
 	expired.Labels[v1alpha1.LabelHoldExpired] = "true"
 	written.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: v1alpha1.FieldManager, FieldsV1: metav1.NewFieldsV1(
 		`{"f:metadata":{"f:annotations":{"f:karpenter.sh/do-not-disrupt":{}}}}`)}}
+
 	for name, row := range map[string]struct {
 		twin *corev1.Pod
 		env  Env
@@ -91,6 +92,7 @@ func TestBudget_Selector(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for set, want := range map[string]bool{
 		"app=web,spillway.dev/pool=spot": true, "app=web,spillway.dev/pool=fixed": false, "app=db,spillway.dev/pool=spot": false,
 		"app=web,spillway.dev/pool=spot,spillway.dev/hold-expired=true": false,

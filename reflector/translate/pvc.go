@@ -20,6 +20,7 @@ func PersistentVolumeClaim(local *corev1.PersistentVolumeClaim, class string, en
 	if class != "" {
 		twin.Spec.StorageClassName = &class
 	}
+
 	for key := range twin.Annotations {
 		if isVolumeControllerAnnotation(key) {
 			delete(twin.Annotations, key)
@@ -81,6 +82,7 @@ func PersistentVolumeClaimConditions(local, twin *corev1.PersistentVolumeClaim, 
 		corev1.PersistentVolumeClaimControllerResizeError, corev1.PersistentVolumeClaimNodeResizeError,
 	}
 	pending := slices.Clone(twin.Status.Conditions)
+
 	var conditions []corev1.PersistentVolumeClaimCondition
 	copyFromTwin := func(kind corev1.PersistentVolumeClaimConditionType) {
 		sameType := func(c corev1.PersistentVolumeClaimCondition) bool { return c.Type == kind }
@@ -92,6 +94,7 @@ func PersistentVolumeClaimConditions(local, twin *corev1.PersistentVolumeClaim, 
 			pending = slices.DeleteFunc(pending, sameType)
 		}
 	}
+
 	for _, c := range local.Status.Conditions { // keep the order, so that equal conditions cause no write
 		if slices.Contains(resize, c.Type) {
 			copyFromTwin(c.Type)
@@ -99,6 +102,7 @@ func PersistentVolumeClaimConditions(local, twin *corev1.PersistentVolumeClaim, 
 			conditions = append(conditions, c)
 		}
 	}
+
 	for _, kind := range resize {
 		copyFromTwin(kind)
 	}
@@ -135,6 +139,7 @@ func mapEphemeralClass(pvcName string, template *corev1.PersistentVolumeClaimTem
 	if env.EphemeralClass == nil {
 		return
 	}
+
 	class, known := env.EphemeralClass(pvcName)
 	switch {
 	case !known:

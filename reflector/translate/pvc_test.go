@@ -31,6 +31,7 @@ func dataPVC(change ...func(*corev1.PersistentVolumeClaim)) *corev1.PersistentVo
 			Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
 		},
 	}
+
 	for _, change := range change {
 		change(pvc)
 	}
@@ -61,6 +62,7 @@ func TestPersistentVolumeClaim(t *testing.T) {
 					Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
 				},
 			}
+
 			if diff := cmp.Diff(want, PersistentVolumeClaim(local, row.class, env)); diff != "" {
 				t.Errorf("twin (-want +got):\n%s", diff)
 			}
@@ -80,6 +82,7 @@ func TestPersistentVolumeClaim_Update(t *testing.T) {
 	have.Annotations["pv.kubernetes.io/bind-completed"] = "yes"
 	have.Spec.VolumeName = "pvc-there"
 	have.Spec.StorageClassName = &class
+
 	grow := func(c *corev1.PersistentVolumeClaim) {
 		c.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("2Gi")
 	}
@@ -105,6 +108,7 @@ func TestPersistentVolumeClaim_Update(t *testing.T) {
 			}
 		})
 	}
+
 	expected := have.DeepCopy()
 	grow(expected)
 	want := PersistentVolumeClaim(dataPVC(grow), "", env)
@@ -124,9 +128,11 @@ func TestTwin_EphemeralClass(t *testing.T) {
 			}},
 		}})
 	}
+
 	if diff := cmp.Diff([]string{"web-default", "web-fast", "web-theirs"}, EphemeralClaims(local)); diff != "" {
 		t.Errorf("PVCs (-want +got):\n%s", diff)
 	}
+
 	twin := Twin(local, Env{EphemeralClass: func(claim string) (string, bool) {
 		switch claim {
 		case "web-default":
@@ -136,6 +142,7 @@ func TestTwin_EphemeralClass(t *testing.T) {
 		}
 		return "", false
 	}})
+
 	fast := "fast"
 	for i, want := range []*string{nil, &fast, &spillway} {
 		got := twin.Spec.Volumes[i].Ephemeral.VolumeClaimTemplate.Spec.StorageClassName

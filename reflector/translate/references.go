@@ -87,6 +87,7 @@ func (r referenceVisitor) visitContainer(c *corev1.Container) {
 			r.visitSecret(&ref.LocalObjectReference, ref.Optional)
 		}
 	}
+
 	for i := range c.Env {
 		from := c.Env[i].ValueFrom
 		if from == nil {
@@ -105,6 +106,7 @@ func (r referenceVisitor) visitVolume(source *corev1.VolumeSource) {
 	if source.ConfigMap != nil {
 		r.visitConfigMap(&source.ConfigMap.LocalObjectReference, source.ConfigMap.Optional)
 	}
+
 	if source.Projected != nil {
 		for i := range source.Projected.Sources {
 			if s := source.Projected.Sources[i].ConfigMap; s != nil {

@@ -27,6 +27,7 @@ func reflectedTolerations(list []corev1.Toleration) []corev1.Toleration {
 			t.TolerationSeconds = new(*t.TolerationSeconds - v1alpha1.HeldSeconds)
 		}
 	}
+
 	list = slices.DeleteFunc(list, func(t corev1.Toleration) bool { return !isReflectedToleration(&t) })
 	if len(list) == 0 {
 		return nil
@@ -83,6 +84,7 @@ func twinAffinity(local *corev1.Pod, spec *corev1.PodSpec) *corev1.Affinity {
 	if affinity == nil {
 		affinity = &corev1.Affinity{}
 	}
+
 	if a := affinity.PodAffinity; a != nil {
 		hard, soft := translateAffinityTerms(local, a.RequiredDuringSchedulingIgnoredDuringExecution,
 			a.PreferredDuringSchedulingIgnoredDuringExecution)
@@ -94,6 +96,7 @@ func twinAffinity(local *corev1.Pod, spec *corev1.PodSpec) *corev1.Affinity {
 			}
 		}
 	}
+
 	if a := affinity.PodAntiAffinity; a != nil {
 		hard, soft := translateAffinityTerms(local, a.RequiredDuringSchedulingIgnoredDuringExecution,
 			a.PreferredDuringSchedulingIgnoredDuringExecution)
@@ -105,6 +108,7 @@ func twinAffinity(local *corev1.Pod, spec *corev1.PodSpec) *corev1.Affinity {
 			}
 		}
 	}
+
 	if *affinity == (corev1.Affinity{}) {
 		return nil
 	}
@@ -126,6 +130,7 @@ func requiredNodeTerms(spec *corev1.PodSpec) []corev1.NodeSelectorTerm {
 	if spec.Affinity.NodeAffinity == nil {
 		spec.Affinity.NodeAffinity = &corev1.NodeAffinity{}
 	}
+
 	required := spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution
 	if required == nil || len(required.NodeSelectorTerms) == 0 {
 		required = &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{}}}
@@ -150,6 +155,7 @@ func translateAffinityTerms(local *corev1.Pod, hard []corev1.PodAffinityTerm, so
 			keepSoft = append(keepSoft, corev1.WeightedPodAffinityTerm{Weight: 100, PodAffinityTerm: hard[i]})
 		}
 	}
+
 	for i := range soft {
 		if translateAffinityTerm(local, &soft[i].PodAffinityTerm) {
 			keepSoft = append(keepSoft, soft[i])
@@ -164,11 +170,13 @@ func translateAffinityTerm(local *corev1.Pod, term *corev1.PodAffinityTerm) bool
 	if !isWellKnownTopologyKey(term.TopologyKey) || term.NamespaceSelector != nil {
 		return false
 	}
+
 	for _, namespace := range term.Namespaces {
 		if namespace != local.Namespace {
 			return false
 		}
 	}
+
 	term.Namespaces = nil
 	mergeLabelKeys(term.LabelSelector, term.MatchLabelKeys, metav1.LabelSelectorOpIn, local.Labels)
 	mergeLabelKeys(term.LabelSelector, term.MismatchLabelKeys, metav1.LabelSelectorOpNotIn, local.Labels)
@@ -192,6 +200,7 @@ func mergeLabelKeys(selector *metav1.LabelSelector, keys []string, op metav1.Lab
 	if selector == nil {
 		return
 	}
+
 	for _, key := range keys {
 		value, known := labels[key]
 		merged := slices.ContainsFunc(selector.MatchExpressions, func(r metav1.LabelSelectorRequirement) bool {
@@ -214,11 +223,13 @@ func softSpreadConstraints(local *corev1.Pod, list []corev1.TopologySpreadConstr
 		if !isWellKnownTopologyKey(c.TopologyKey) || duplicate { // the API allows one ScheduleAnyway constraint per key
 			continue
 		}
+
 		c.WhenUnsatisfiable = corev1.ScheduleAnyway
 		c.MinDomains = nil // valid only with DoNotSchedule
 		mergeLabelKeys(c.LabelSelector, c.MatchLabelKeys, metav1.LabelSelectorOpIn, local.Labels)
 		c.MatchLabelKeys = nil
 		keep = append(keep, c)
 	}
+
 	return keep
 }

@@ -34,6 +34,7 @@ func translateExternalName(name string, env Env) string {
 	if !isService || dot < 0 || env.TenantNamespace == nil {
 		return name
 	}
+
 	remote, ok := env.TenantNamespace(service[dot+1:])
 	if !ok {
 		return name
@@ -49,9 +50,11 @@ func twinServiceSpec(local *corev1.ServiceSpec) corev1.ServiceSpec {
 		SessionAffinity: copied.SessionAffinity, SessionAffinityConfig: copied.SessionAffinityConfig,
 		PublishNotReadyAddresses: copied.PublishNotReadyAddresses, TrafficDistribution: copied.TrafficDistribution,
 	}
+
 	for i := range spec.Ports {
 		spec.Ports[i].NodePort = 0
 	}
+
 	switch {
 	case local.Type == corev1.ServiceTypeExternalName:
 		spec.Type = local.Type
@@ -59,6 +62,7 @@ func twinServiceSpec(local *corev1.ServiceSpec) corev1.ServiceSpec {
 	case isHeadless(local):
 		spec.ClusterIP = corev1.ClusterIPNone
 	}
+
 	if len(local.IPFamilies) > 1 && local.Type != corev1.ServiceTypeExternalName {
 		preferDualStack := corev1.IPFamilyPolicyPreferDualStack // the peer may be single-stack
 		spec.IPFamilyPolicy = &preferDualStack

@@ -41,6 +41,7 @@ func localService(change func(*corev1.ServiceSpec)) *corev1.Service {
 			SessionAffinity: corev1.ServiceAffinityNone, InternalTrafficPolicy: ptr.To(corev1.ServiceInternalTrafficPolicyCluster),
 		},
 	}
+
 	if change != nil {
 		change(&s.Spec)
 	}
@@ -100,6 +101,7 @@ func TestService(t *testing.T) {
 			if row.want != nil {
 				row.want(&want)
 			}
+
 			twin := translate.Service(localService(row.local), serviceEnv)
 			if diff := cmp.Diff(want, twin.Spec); diff != "" {
 				t.Errorf("spec (-want +got):\n%s", diff)
@@ -110,6 +112,7 @@ func TestService(t *testing.T) {
 			}
 		})
 	}
+
 	if twin := translate.Service(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "kubernetes"}},
 		serviceEnv); twin != nil {
 		t.Errorf("default/kubernetes has a twin: %+v", twin)
@@ -129,6 +132,7 @@ func TestServiceEqual(t *testing.T) {
 		twin.Spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyCluster)
 		return twin
 	}
+
 	headless := func(s *corev1.ServiceSpec) {
 		s.ClusterIP = "None"
 		s.ClusterIPs = []string{"None"}
@@ -155,6 +159,7 @@ func TestServiceEqual(t *testing.T) {
 			}
 		})
 	}
+
 	want := translate.Service(localService(changePort), serviceEnv)
 	have := stored(nil)
 	translate.KeepService(want, have)
@@ -189,11 +194,13 @@ func TestEndpointSlice(t *testing.T) {
 		endpoint("other", "10.4.2.5"), endpoint("other", "9.9.9.9"), endpoint("", "192.168.7.7"), endpoint("", "8.8.8.8"),
 	), serviceEnv)
 	ready := discoveryv1.EndpointConditions{Ready: ptr.To(true)}
+
 	want := []discoveryv1.Endpoint{
 		{Addresses: []string{"100.71.2.3"}, Conditions: ready, Hostname: ptr.To("web-0")},
 		{Addresses: []string{"100.73.2.5"}, Conditions: ready, Hostname: ptr.To("web-0")},
 		{Addresses: []string{"8.8.8.8"}, Conditions: ready, Hostname: ptr.To("web-0")},
 	}
+
 	if diff := cmp.Diff(want, twin.Endpoints); diff != "" {
 		t.Errorf("endpoints (-want +got):\n%s", diff)
 	}
@@ -204,11 +211,13 @@ func TestEndpointSlice(t *testing.T) {
 	if !translate.EndpointSliceEqual(twin, twin.DeepCopy()) {
 		t.Error("a slice differs from itself")
 	}
+
 	unready := twin.DeepCopy()
 	unready.Endpoints[0].Conditions.Ready = ptr.To(false)
 	if translate.EndpointSliceEqual(twin, unready) {
 		t.Error("a readiness change is not detected")
 	}
+
 	unready.Annotations[v1alpha1.AnnotationEndpointsSaid] = "[]"
 	if !translate.EndpointSliceEqual(twin, unready) {
 		t.Error("readiness set by the provider counts as a difference")
@@ -216,6 +225,7 @@ func TestEndpointSlice(t *testing.T) {
 	if twin := translate.EndpointSlice(localSlice(endpoint("far", "10.1.2.4")), serviceEnv); twin != nil {
 		t.Errorf("a slice that lists only twins is reflected: %+v", twin)
 	}
+
 	unmapped := serviceEnv
 	unmapped.MapOwn = nil
 	if twin := translate.EndpointSlice(localSlice(endpoint("", "192.168.7.7")), unmapped); twin.Endpoints[0].Addresses[0] != "192.168.7.7" {
@@ -234,9 +244,11 @@ func TestEndpointSlice_Exported(t *testing.T) {
 	for _, e := range twin.Endpoints {
 		got = append(got, e.Addresses...)
 	}
+
 	if diff := cmp.Diff([]string{"100.71.2.3", "100.73.2.4", "100.73.2.5"}, got); diff != "" {
 		t.Error(diff)
 	}
+
 	for key := range twin.Labels {
 		if strings.Contains(key, "exchange") || strings.Contains(key, "multicluster") {
 			t.Errorf("the peer would treat the twin as its own export: %s", key)

@@ -33,6 +33,7 @@ func ServiceRefs(namespace string, spec *corev1.PodSpec, data map[string]map[str
 			}
 		}
 	}
+
 	eachContainer(spec, func(c *corev1.Container) {
 		for _, v := range c.Env {
 			scan(v.Value, "variable "+v.Name)
@@ -41,6 +42,7 @@ func ServiceRefs(namespace string, spec *corev1.PodSpec, data map[string]map[str
 			scan(text, "command of container "+c.Name)
 		}
 	})
+
 	configMaps, _ := References(spec)
 	for _, name := range configMaps {
 		for _, key := range slices.Sorted(maps.Keys(data[name])) {

@@ -34,6 +34,7 @@ func TestServiceRefs(t *testing.T) {
 			}
 		})
 	}
+
 	spec := webPod().Spec
 	spec.Containers[0].Args = []string{"serve", "--db", "db.data.svc"}
 	spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}

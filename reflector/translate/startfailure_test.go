@@ -20,6 +20,7 @@ func TestPodStatus_CannotStart(t *testing.T) {
 		creating = "containerStatuses: [{name: a, state: {waiting: {reason: ContainerCreating}}}]"
 		running  = "{name: b, state: {running: {}}}"
 	)
+
 	for name, row := range map[string]struct{ local, twin, sandbox, want string }{
 		"a failed pull":                  {job, "containerStatuses: [" + pull + "]", "", "ImagePullBackOff: denied"},
 		"of an init container":           {job, "initContainerStatuses: [" + pull + "]", "", "ImagePullBackOff: denied"},
@@ -40,6 +41,7 @@ func TestPodStatus_CannotStart(t *testing.T) {
 			if err := yaml.Unmarshal([]byte("{spec: {nodeName: a}, status: {phase: Pending, "+row.twin+"}}"), &twin); err != nil {
 				t.Fatal(err)
 			}
+
 			var got string
 			status := PodStatus(&local, &twin, Env{Now: time.Unix(1, 0), SandboxFailure: row.sandbox})
 			if c := Condition(status.Conditions, v1alpha1.PodConditionOffloaded); c != nil && c.Reason == v1alpha1.ReasonTwinCannotStart {

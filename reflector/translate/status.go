@@ -24,6 +24,7 @@ func PodStatus(local, twin *corev1.Pod, env Env) corev1.PodStatus {
 	if podstatus.IsTerminal(local) {
 		return finalStatus(local, twin, env)
 	}
+
 	from := &twin.Status
 	s := local.Status // home owns the fields that are not set below; see fields.md
 	s.ObservedGeneration = observedGeneration(local, twin, env)
@@ -34,6 +35,7 @@ func PodStatus(local, twin *corev1.Pod, env Env) corev1.PodStatus {
 	s.PodIP, s.PodIPs = podIPs(from, env)
 	s.HostIP, s.HostIPs = hostIPs(from, env)
 	copyContainerStatuses(&s, local, twin)
+
 	s.Resize = from.Resize
 	s.AllocatedResources = from.AllocatedResources
 	s.Resources = from.Resources
@@ -46,6 +48,7 @@ func PodStatus(local, twin *corev1.Pod, env Env) corev1.PodStatus {
 			ObservedGeneration: s.ObservedGeneration,
 		})
 	}
+
 	return s
 }
 
@@ -109,12 +112,14 @@ func podIPs(from *corev1.PodStatus, env Env) (string, []corev1.PodIP) {
 	if env.MapIP == nil {
 		return from.PodIP, from.PodIPs
 	}
+
 	var list []corev1.PodIP
 	for _, remote := range from.PodIPs {
 		if ip := mapIP(remote.IP, env); ip != "" {
 			list = append(list, corev1.PodIP{IP: ip})
 		}
 	}
+
 	if len(list) == 0 {
 		return mapIP(from.PodIP, env), nil
 	}
@@ -137,6 +142,7 @@ func hostIPs(from *corev1.PodStatus, env Env) (string, []corev1.HostIP) {
 	if from.HostIP == "" || len(env.NodeIPs) == 0 {
 		return "", nil
 	}
+
 	first := env.NodeIPs[0]
 	list := []corev1.HostIP{{IP: first.String()}}
 	for _, other := range env.NodeIPs[1:] {
@@ -189,6 +195,7 @@ func TwinDeletedStatus(local *corev1.Pod, now metav1.Time) corev1.PodStatus {
 	if podstatus.IsTerminal(local) {
 		return s
 	}
+
 	s.Reason = ReasonDeletionByProvider
 	s.Message = "the pod was deleted in the cluster that ran it"
 	s.Conditions = setCondition(s.Conditions, corev1.PodCondition{
@@ -206,6 +213,7 @@ func FailedStatus(local *corev1.Pod, now metav1.Time) corev1.PodStatus {
 	if podstatus.IsTerminal(local) {
 		return s
 	}
+
 	now = now.Rfc3339Copy()
 	s.Phase = corev1.PodFailed
 	for _, list := range [...][]corev1.ContainerStatus{s.InitContainerStatuses, s.ContainerStatuses, s.EphemeralContainerStatuses} {
@@ -213,6 +221,7 @@ func FailedStatus(local *corev1.Pod, now metav1.Time) corev1.PodStatus {
 			markStatusUnknown(&list[i], now)
 		}
 	}
+
 	s.Conditions = slices.DeleteFunc(s.Conditions, func(c corev1.PodCondition) bool { return c.Type == v1alpha1.PodConditionOffloaded })
 	for _, kind := range [...]corev1.PodConditionType{corev1.ContainersReady, corev1.PodReady} {
 		s.Conditions = setCondition(s.Conditions, corev1.PodCondition{
@@ -229,11 +238,13 @@ func markStatusUnknown(c *corev1.ContainerStatus, now metav1.Time) {
 	if c.State.Terminated != nil || neverStarted {
 		return
 	}
+
 	started := metav1.Time{}
 	no := false
 	if c.State.Running != nil {
 		started = c.State.Running.StartedAt
 	}
+
 	c.State = corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{
 		ExitCode: 137, Reason: "ContainerStatusUnknown", ContainerID: c.ContainerID, StartedAt: started, FinishedAt: now,
 		Message: "the container was terminated because its pod was deleted in the cluster that ran it",

@@ -36,12 +36,14 @@ func runningTwin(local *corev1.Pod) *corev1.Pod {
 	yes := true
 	twin := admittedTwin(local)
 	twin.Generation = 1
+
 	status := func(name string) corev1.ContainerStatus {
 		return corev1.ContainerStatus{
 			Name: name, Ready: true, Started: &yes, RestartCount: 2, ContainerID: "containerd://" + name,
 			State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: at(4)}},
 		}
 	}
+
 	twin.Status = corev1.PodStatus{
 		ObservedGeneration: 1, Phase: corev1.PodRunning, QOSClass: corev1.PodQOSBestEffort, StartTime: &start,
 		HostIP: "192.0.2.9", HostIPs: []corev1.HostIP{{IP: "192.0.2.9"}},
@@ -69,12 +71,14 @@ func TestPodStatus_Running(t *testing.T) {
 	twin := runningTwin(local)
 	env := testEnv()
 	env.NodeIPs = []netip.Addr{netip.MustParseAddr("172.16.0.1"), netip.MustParseAddr("172.16.0.2"), netip.MustParseAddr("fd01::1")}
+
 	env.MapIP = func(ip netip.Addr) netip.Addr {
 		if ip.Is6() {
 			return netip.Addr{}
 		}
 		return ip.Next()
 	}
+
 	got := PodStatus(local, twin, env)
 	want := corev1.PodStatus{
 		ObservedGeneration: 1, Phase: corev1.PodRunning, QOSClass: corev1.PodQOSBurstable, StartTime: twin.Status.StartTime,
@@ -87,9 +91,11 @@ func TestPodStatus_Running(t *testing.T) {
 			podCondition(corev1.PodReady, corev1.ConditionTrue, 5), podCondition(corev1.ContainersReady, corev1.ConditionTrue, 5),
 		},
 	}
+
 	if diff := gocmp.Diff(want, got, cmpopts.EquateEmpty()); diff != "" {
 		t.Errorf("status (-want +got):\n%s", diff)
 	}
+
 	local.Status = got
 	if patch, _ := StatusPatch(local, PodStatus(local, twin, env)); patch != nil {
 		t.Errorf("a second sync gives %s", patch)
@@ -163,10 +169,12 @@ func TestPodStatus_Phase(t *testing.T) {
 			if row.change != nil {
 				row.change(local, twin)
 			}
+
 			got := PodStatus(local, twin, testEnv())
 			if got.Phase != row.phase {
 				t.Errorf("phase %s, want %s", got.Phase, row.phase)
 			}
+
 			reason := ""
 			if c := Condition(got.Conditions, corev1.DisruptionTarget); c != nil {
 				reason = c.Reason
@@ -222,10 +230,12 @@ func TestPodStatus_TwinRecreated_ClearsAddresses(t *testing.T) {
 	local.Status = PodStatus(local, runningTwin(local), testEnv())
 	recreated := admittedTwin(local)
 	recreated.Status = corev1.PodStatus{Phase: corev1.PodPending}
+
 	patch, err := StatusPatch(local, PodStatus(local, recreated, testEnv()))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got := applyPatch(t, local, patch).Status
 	want := boundPod().Status
 	want.ObservedGeneration = 1
@@ -261,12 +271,14 @@ func TestPodStatus_ReadinessGates(t *testing.T) {
 			if row.before != "" {
 				local.Status.Conditions = append(local.Status.Conditions, podCondition(corev1.PodReady, row.before, 6))
 			}
+
 			twin := runningTwin(local)
 			ready := Condition(twin.Status.Conditions, corev1.PodReady)
 			ready.Status = row.containers
 			if row.containers == corev1.ConditionFalse {
 				ready.Reason = "ContainersNotReady"
 			}
+
 			c := Condition(PodStatus(local, twin, testEnv()).Conditions, corev1.PodReady)
 			if c.Status != row.want || c.Reason != row.reason || !c.LastTransitionTime.Equal(ptrTime(at(row.since))) {
 				t.Errorf("Ready is %s %q since %s, want %s %q since %s", c.Status, c.Reason, c.LastTransitionTime,
@@ -297,9 +309,11 @@ func TestPodStatus_ObservedGeneration(t *testing.T) {
 			for i := range twin.Status.Conditions {
 				twin.Status.Conditions[i].ObservedGeneration = 1
 			}
+
 			if row.change != nil {
 				row.change(local, twin)
 			}
+
 			got := PodStatus(local, twin, testEnv())
 			ready := Condition(got.Conditions, corev1.PodReady).ObservedGeneration
 			scheduled := Condition(got.Conditions, corev1.PodScheduled).ObservedGeneration
@@ -319,17 +333,20 @@ func TestTwinDeletedStatus(t *testing.T) {
 	if diff := gocmp.Diff(before, local); diff != "" {
 		t.Errorf("TwinDeletedStatus changed its input:\n%s", diff)
 	}
+
 	want := []string{"PodScheduled=True ", "PodReadyToStartContainers=True ", "Ready=False PodFailed", "ContainersReady=False PodFailed",
 		"DisruptionTarget=True DeletionByProvider"}
 	if diff := gocmp.Diff(want, formatConditions(got.Conditions)); diff != "" || got.Phase != corev1.PodFailed {
 		t.Errorf("phase %s, conditions (-want +got):\n%s", got.Phase, diff)
 	}
+
 	done := got.ContainerStatuses[0].State.Terminated
 	lost := got.ContainerStatuses[1].State.Terminated
 	if done.ExitCode != 3 || lost == nil || lost.ExitCode != 137 || lost.Reason != "ContainerStatusUnknown" ||
 		got.ContainerStatuses[1].Ready {
 		t.Errorf("containers %v and %v", done, got.ContainerStatuses[1])
 	}
+
 	local.Status = got
 	if patch, _ := StatusPatch(local, TwinDeletedStatus(local, at(99))); patch != nil {
 		t.Errorf("a second call gives %s", patch)
@@ -349,6 +366,7 @@ func TestRejectedStatus(t *testing.T) {
 	if patch, _ := StatusPatch(local, RejectedStatus(local, "Forbidden", "another message", at(1e6))); patch == nil {
 		t.Error("another message gives no patch")
 	}
+
 	ran := boundPod()
 	ran.Status = PodStatus(ran, runningTwin(ran), testEnv())
 	if s := RejectedStatus(ran, "Forbidden", "exceeded quota", at(9)); s.PodIP != "" || Condition(s.Conditions, corev1.PodReady) != nil {
@@ -365,11 +383,13 @@ func TestPodStatus_RandomPodsConverge(t *testing.T) {
 		fill.Fill(&twin)
 		local.Status.Phase = corev1.PodRunning
 		twin.Status.Phase = corev1.PodRunning
+
 		before := local.DeepCopy()
 		want := PodStatus(&local, &twin, testEnv())
 		if !equality.Semantic.DeepEqual(before.Status, local.Status) {
 			t.Fatalf("PodStatus changed its input:\n%s", gocmp.Diff(before.Status, local.Status))
 		}
+
 		local.Status = keepGenerations(local.Status, want)
 		if patch, _ := StatusPatch(&local, PodStatus(&local, &twin, testEnv())); patch != nil {
 			t.Fatalf("a second sync gives %s", patch)
@@ -387,11 +407,13 @@ func TestReadiness_AtHome(t *testing.T) {
 	if twin := Twin(local, env); len(twin.Spec.ReadinessGates) > 0 {
 		t.Error("the twin has the gate although the provider does not support it")
 	}
+
 	env.Terms.Readiness = true
 	twin := Twin(local, env)
 	if !hasReadyAtHomeGate(twin) || twin.Annotations[v1alpha1.AnnotationReadyAtHome] != "false" {
 		t.Fatalf("gates %v, annotation %q", twin.Spec.ReadinessGates, twin.Annotations[v1alpha1.AnnotationReadyAtHome])
 	}
+
 	twin.Status.Phase = corev1.PodRunning
 	twin.Status.Conditions = []corev1.PodCondition{{Type: corev1.ContainersReady, Status: corev1.ConditionTrue},
 		{Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: reasonReadinessGatesNotReady}}
@@ -401,14 +423,17 @@ func TestReadiness_AtHome(t *testing.T) {
 	if ready() != corev1.ConditionFalse {
 		t.Error("the local pod is ready although its gate is not satisfied")
 	}
+
 	local.Status.Conditions = []corev1.PodCondition{{Type: gate, Status: corev1.ConditionTrue}}
 	if ready() != corev1.ConditionTrue {
 		t.Error("home waits for the provider, which waits for home")
 	}
+
 	twin.Status.Conditions[1].Reason = "" // as for an unreachable node, where ContainersReady stays True
 	if ready() != corev1.ConditionFalse {
 		t.Error("the local pod is ready although the twin's node is unreachable")
 	}
+
 	patch, _, err := Drift(local, twin, env)
 	if want := `{"metadata":{"annotations":{"spillway.dev/ready-at-home":"true"}}}`; err != nil || string(patch) != want {
 		t.Errorf("patch %s %v, want %s", patch, err, want)

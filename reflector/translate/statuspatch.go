@@ -17,6 +17,7 @@ func StatusPatch(local *corev1.Pod, want corev1.PodStatus) ([]byte, error) {
 	if err == nil && status == nil {
 		return nil, nil
 	}
+
 	var patch []byte
 	if err == nil {
 		patch, err = json.Marshal(patchMap{"status": status})
@@ -34,6 +35,7 @@ func statusDrift(have, want *corev1.PodStatus) (patchMap, error) {
 	if want.ObservedGeneration != 0 && want.ObservedGeneration != have.ObservedGeneration {
 		p = setKey(p, "observedGeneration", want.ObservedGeneration)
 	}
+
 	p = stringDrift(p, "phase", have.Phase, want.Phase)
 	p = stringDrift(p, "message", have.Message, want.Message)
 	p = stringDrift(p, "reason", have.Reason, want.Reason)
@@ -48,6 +50,7 @@ func statusDrift(have, want *corev1.PodStatus) (patchMap, error) {
 	if conditions := conditionsDrift(have.Conditions, want.Conditions); conditions != nil {
 		p = setKey(p, "conditions", conditions)
 	}
+
 	p = mergedListDrift(p, "hostIPs", have.HostIPs, want.HostIPs)
 	p = mergedListDrift(p, "podIPs", have.PodIPs, want.PodIPs)
 	p = mergedListDrift(p, "resourceClaimStatuses", have.ResourceClaimStatuses, want.ResourceClaimStatuses)
@@ -57,6 +60,7 @@ func statusDrift(have, want *corev1.PodStatus) (patchMap, error) {
 	p = mergedListDrift(p, "nodeAllocatableResourceClaimStatuses",
 		have.NodeAllocatableResourceClaimStatuses, want.NodeAllocatableResourceClaimStatuses)
 	p = listDrift(p, "volumeHealth", have.VolumeHealth, want.VolumeHealth)
+
 	p, err := structDrift(p, "extendedResourceClaimStatus", have.ExtendedResourceClaimStatus, want.ExtendedResourceClaimStatus)
 	if err == nil {
 		p, err = structDrift(p, "resources", have.Resources, want.Resources)
@@ -98,6 +102,7 @@ func mergedListDrift[T any](p patchMap, key string, have, want []T) patchMap {
 	case len(have) == 0:
 		return setKey(p, key, want)
 	}
+
 	list := make([]any, 0, len(want)+1)
 	list = append(list, patchMap{"$patch": "replace"})
 	for i := range want {
@@ -111,10 +116,12 @@ func structDrift[T any](p patchMap, key string, have, want *T) (patchMap, error)
 	if equality.Semantic.DeepEqual(have, want) {
 		return p, nil
 	}
+
 	old, err := toPatchMap(have)
 	if err != nil {
 		return nil, err
 	}
+
 	fields, err := toPatchMap(want)
 	if err != nil {
 		return nil, err
@@ -125,6 +132,7 @@ func structDrift[T any](p patchMap, key string, have, want *T) (patchMap, error)
 	if len(old) > 0 { // with nothing to replace, the directive would act as a deletion
 		fields["$patch"] = "replace"
 	}
+
 	return setKey(p, key, fields), nil
 }
 
@@ -149,6 +157,7 @@ func conditionsDrift(have, want []corev1.PodCondition) []patchMap {
 			list = append(list, setKey(c, "type", want[i].Type))
 		}
 	}
+
 	for i := range have {
 		if Condition(want, have[i].Type) == nil {
 			list = append(list, patchMap{"$patch": "delete", "type": have[i].Type})
@@ -166,6 +175,7 @@ func conditionDrift(have, want *corev1.PodCondition) patchMap {
 	if want.ObservedGeneration != 0 && want.ObservedGeneration != have.ObservedGeneration {
 		p = setKey(p, "observedGeneration", want.ObservedGeneration)
 	}
+
 	p = stringDrift(p, "status", have.Status, want.Status)
 	p = timeDrift(p, "lastProbeTime", &have.LastProbeTime, &want.LastProbeTime)
 	p = timeDrift(p, "lastTransitionTime", &have.LastTransitionTime, &want.LastTransitionTime)

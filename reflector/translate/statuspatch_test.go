@@ -21,10 +21,12 @@ func applyPatch(t testing.TB, pod *corev1.Pod, patch []byte) *corev1.Pod {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	after, err := strategicpatch.StrategicMergePatch(before, patch, &corev1.Pod{})
 	if err != nil {
 		t.Fatalf("patch %s: %v", patch, err)
 	}
+
 	patched := &corev1.Pod{}
 	if err := json.Unmarshal(after, patched); err != nil {
 		t.Fatal(err)
@@ -96,10 +98,12 @@ func checkStatusPatch(t *testing.T, local *corev1.Pod, want corev1.PodStatus) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	again, _ := StatusPatch(local, *want.DeepCopy())
 	if !bytes.Equal(patch, again) {
 		t.Fatalf("different patches for the same input: %s and %s", patch, again)
 	}
+
 	want = keepGenerations(local.Status, want)
 	if patch == nil {
 		if !sameStatus(local.Status, want) {
@@ -107,6 +111,7 @@ func checkStatusPatch(t *testing.T, local *corev1.Pod, want corev1.PodStatus) {
 		}
 		return
 	}
+
 	patched := applyPatch(t, local, patch)
 	if !sameStatus(patched.Status, want) {
 		t.Fatalf("patch %s gives (-got +want):\n%s", patch, gocmp.Diff(patched.Status, want))

@@ -54,6 +54,7 @@ func stripManagedFields(entries []metav1.ManagedFieldsEntry) (kept []metav1.Mana
 			})
 		}
 	}
+
 	return kept
 }
 
@@ -63,6 +64,7 @@ func metadataFields(fields *metav1.FieldsV1) json.RawMessage {
 	if start, err := decoder.Token(); err != nil || start != json.Delim('{') {
 		return nil
 	}
+
 	for decoder.More() {
 		var value json.RawMessage
 		key, err := decoder.Token()
@@ -73,6 +75,7 @@ func metadataFields(fields *metav1.FieldsV1) json.RawMessage {
 			return value
 		}
 	}
+
 	return nil
 }
 

@@ -18,6 +18,7 @@ func checkStripped(t *testing.T, local, twin *corev1.Pod, env Env) {
 	stripped := twin.DeepCopy()
 	StripTwin(stripped)
 	StripTwin(stripped) // caches may trim an object twice
+
 	for skipped := range Subresources() {
 		env.Skip = Subresources()[:skipped]
 		want, _, wantErr := Drift(local, twin, env)
@@ -74,10 +75,12 @@ func TestStripTwin_ManagedFields(t *testing.T) {
 				{Manager: v1alpha1.FieldManager, FieldsV1: metav1.NewFieldsV1(row.fields)},
 			}}}
 			StripTwin(twin)
+
 			got := ""
 			for _, entry := range twin.ManagedFields {
 				got += entry.FieldsV1.GetRawString()
 			}
+
 			if got != row.want {
 				t.Errorf("kept %s, want %s", got, row.want)
 			}
@@ -92,6 +95,7 @@ func TestStripSecret(t *testing.T) {
 	if token.Data != nil || !RenewAt(token).Equal(renewAt) {
 		t.Errorf("a token Secret keeps %d keys and is renewed at %s, want none and %s", len(token.Data), RenewAt(token), renewAt)
 	}
+
 	for _, name := range []string{"password", token.Name} {
 		want := Secret(&corev1.Secret{
 			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: token.Annotations}, Data: map[string][]byte{"key": {1}},

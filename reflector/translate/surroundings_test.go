@@ -63,10 +63,12 @@ func TestTwin_SkipsInjectors(t *testing.T) {
 	if record, err := Declined(local, twin, "", SubresourceResize); record != nil || err != nil {
 		t.Errorf("the provider has declined nothing, but the record is %s: %v", record, err)
 	}
+
 	const restore = `"labels":{"istio.io/rev":"1-30","sidecar.istio.io/inject":"true"}`
 	if patch, _, _ := Drift(local, twin, Env{}); !strings.Contains(string(patch), restore) || strings.Contains(string(patch), "annotations") {
 		t.Errorf("the patch is %s, want only the labels that selectors may use: %s", patch, restore)
 	}
+
 	local.Spec.InitContainers = []corev1.Container{{Name: "istio-validation"}}
 	if value, set := Twin(local, Env{}).Labels[istioInject]; set {
 		t.Errorf("with %s=%s, Istio's CNI plugin or its injector would act wrongly", istioInject, value)
@@ -127,6 +129,7 @@ func TestNetworkPolicy_HomeNetworks(t *testing.T) {
 			for _, peer := range peersOf(NetworkPolicy(local, env)) {
 				got = append(got, fmt.Sprint(peer.IPBlock.CIDR, peer.IPBlock.Except))
 			}
+
 			if strings.Join(got, " ") != want {
 				t.Errorf("%v becomes %q, want %q", block, got, want)
 			}

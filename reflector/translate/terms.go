@@ -40,6 +40,7 @@ func applyTerms(twin *corev1.Pod, env Env) {
 		}
 		maps.Copy(spec.NodeSelector, terms.Nodes)
 	}
+
 	grace := ptr.Deref(spec.TerminationGracePeriodSeconds, defaultGrace)
 	if terms.Grace > 0 && grace > terms.Grace {
 		grace = terms.Grace
@@ -48,6 +49,7 @@ func applyTerms(twin *corev1.Pod, env Env) {
 	if terms.Namespace == "" {
 		return
 	}
+
 	spec.Tolerations = slices.DeleteFunc(spec.Tolerations, func(t corev1.Toleration) bool { return !isAllowedToleration(&t, terms.Taints) })
 	twin.Labels[v1alpha1.LabelTerms] = v1alpha1.TermsKept
 	twin.OwnerReferences = []metav1.OwnerReference{namespaceOwner(env)}

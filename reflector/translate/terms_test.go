@@ -110,6 +110,7 @@ func TestTwin_Tolerations(t *testing.T) {
 		{Operator: corev1.TolerationOpExists}, {Key: "dedicated", Value: "database"},
 		{Key: corev1.TaintNodeUnschedulable, Operator: corev1.TolerationOpExists}, unreachable,
 	}
+
 	env := testEnv()
 	env.Patch.Tolerations = []corev1.Toleration{guests}
 	for name, row := range map[string]struct {

@@ -38,6 +38,7 @@ func Tokens(spec *corev1.PodSpec) []Token {
 		if spec.Volumes[i].Projected == nil {
 			continue
 		}
+
 		for _, source := range spec.Volumes[i].Projected.Sources {
 			if t := source.ServiceAccountToken; t != nil {
 				seconds := int64(maxTokenSeconds)
@@ -48,6 +49,7 @@ func Tokens(spec *corev1.PodSpec) []Token {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -95,6 +97,7 @@ func redirectTokenVolumes(spec *corev1.PodSpec, uid types.UID) {
 		if projected == nil || !slices.ContainsFunc(projected.Sources, projectsToken) {
 			continue
 		}
+
 		for j := range projected.Sources {
 			if token := projected.Sources[j].ServiceAccountToken; token != nil {
 				file := corev1.KeyToPath{Key: fmt.Sprintf("token-%d", count), Path: token.Path, Mode: mode, User: token.User}
@@ -114,6 +117,7 @@ func tokenMode(spec *corev1.PodSpec) *int32 {
 	if pod != nil && pod.FSGroup != nil {
 		return nil
 	}
+
 	var user int64 // 0 is root, which can read any file
 	for _, list := range [...][]corev1.Container{spec.InitContainers, spec.Containers} {
 		for i := range list {
@@ -130,6 +134,7 @@ func tokenMode(spec *corev1.PodSpec) *int32 {
 			user = *runAsUser
 		}
 	}
+
 	if user == 0 {
 		return nil
 	}
@@ -153,6 +158,7 @@ func dropShadowedPaths(sources []corev1.VolumeProjection) []corev1.VolumeProject
 		seen[path] = true
 		return duplicate
 	}
+
 	for i := len(sources) - 1; i >= 0; i-- {
 		s := &sources[i]
 		shadowed := false
@@ -169,9 +175,11 @@ func dropShadowedPaths(sources []corev1.VolumeProjection) []corev1.VolumeProject
 		case s.ClusterTrustBundle != nil:
 			shadowed = isDuplicate(s.ClusterTrustBundle.Path)
 		}
+
 		if shadowed {
 			*s = corev1.VolumeProjection{}
 		}
 	}
+
 	return slices.DeleteFunc(sources, func(s corev1.VolumeProjection) bool { return s == corev1.VolumeProjection{} })
 }

@@ -23,6 +23,7 @@ func podWithToken() *corev1.Pod {
 		{DownwardAPI: &corev1.DownwardAPIProjection{Items: []corev1.DownwardAPIVolumeFile{
 			{Path: "namespace", FieldRef: &corev1.ObjectFieldSelector{APIVersion: "v1", FieldPath: "metadata.namespace"}}}}},
 	}
+
 	vault := []corev1.VolumeProjection{
 		{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Audience: "vault",
 			ExpirationSeconds: ptr.To(int64(700)), Path: "vault"}},
@@ -49,6 +50,7 @@ func TestTwin_Tokens(t *testing.T) {
 		len(spec.Containers[0].VolumeMounts) != 0 {
 		t.Errorf("without access to home's API server: %+v", spec)
 	}
+
 	env.HomeAPI = netip.MustParseAddrPort("100.71.0.1:443")
 	spec := translate.Twin(podWithToken(), env).Spec
 	from := func(key, path string) corev1.VolumeProjection {
@@ -57,6 +59,7 @@ func TestTwin_Tokens(t *testing.T) {
 			Items:                []corev1.KeyToPath{{Key: key, Path: path}},
 		}}
 	}
+
 	got := append(spec.Volumes[0].Projected.Sources[:2:2], spec.Volumes[1].Projected.Sources...)
 	if diff := cmp.Diff([]corev1.VolumeProjection{from("token-0", "token"), from("ca.crt", "ca.crt"),
 		from("token-1", "vault")}, got); diff != "" {
@@ -66,6 +69,7 @@ func TestTwin_Tokens(t *testing.T) {
 		*spec.AutomountServiceAccountToken {
 		t.Errorf("names %v, account %q", a, spec.ServiceAccountName)
 	}
+
 	tokens := translate.Tokens(&podWithToken().Spec)
 	if diff := cmp.Diff([]translate.Token{{Key: "token-0", Seconds: 3600}, {Key: "token-1", Audience: "vault", Seconds: 700}},
 		tokens); diff != "" {

@@ -22,20 +22,24 @@ func TestTwin_DropsToolAnnotations(t *testing.T) {
 			"reflector.v1.k8s.emberstack.com/reflection-allowed": "true", "prometheus.io/scrape": "true",
 		},
 	}
+
 	want := map[string]string{
 		"prometheus.io/scrape": "true", "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
 		"argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
 		v1alpha1.AnnotationOriginUID:      "1", v1alpha1.AnnotationOriginNamespace: "shop",
 	}
+
 	pod := &corev1.Pod{ObjectMeta: meta}
 	twin := translate.Twin(pod, serviceEnv)
 	if patch, _, err := translate.Drift(pod, twin, serviceEnv); patch != nil || err != nil {
 		t.Errorf("a new twin drifts: %s, %v", patch, err)
 	}
+
 	delete(twin.Annotations, v1alpha1.AnnotationImages)
 	delete(twin.Annotations, "linkerd.io/inject")
 	delete(twin.Annotations, "consul.hashicorp.com/connect-inject")
 	delete(twin.Annotations, "cluster-autoscaler.kubernetes.io/safe-to-evict")
+
 	for kind, got := range map[string]metav1.ObjectMeta{
 		"Pod": twin.ObjectMeta, "ConfigMap": translate.ConfigMap(&corev1.ConfigMap{ObjectMeta: meta}, serviceEnv).ObjectMeta,
 		"Service": translate.Service(&corev1.Service{ObjectMeta: meta}, serviceEnv).ObjectMeta,

@@ -30,16 +30,19 @@ func TestTwin(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no golden files: %v", err)
 	}
+
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
 			archive, err := txtar.ParseFile(file)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			local := &corev1.Pod{}
 			if err := yaml.UnmarshalStrict(archive.Files[0].Data, local); err != nil {
 				t.Fatalf("%s: %v", archive.Files[0].Name, err)
 			}
+
 			got := asYAML(t, Twin(local, testEnv()))
 			if update() {
 				archive.Files = append(archive.Files[:1], txtar.File{Name: "twin.yaml", Data: []byte(got)})
@@ -48,6 +51,7 @@ func TestTwin(t *testing.T) {
 				}
 				return
 			}
+
 			if len(archive.Files) != 2 {
 				t.Fatal("no twin.yaml: run go test ./reflector/translate -args -update, and read what it writes")
 			}
@@ -77,15 +81,18 @@ func TestTwin_MatchLabelKeys(t *testing.T) {
 			LabelSelector: selector("app", "web"), MatchLabelKeys: []string{"app"}},
 		{TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.ScheduleAnyway, LabelSelector: selector("app", "web")},
 	}
+
 	local.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{
 			{TopologyKey: corev1.LabelHostname, LabelSelector: selector(), MatchLabelKeys: []string{"app", "unknown"}},
 		},
 	}}
+
 	spec := Twin(local, testEnv()).Spec
 	if n := len(spec.TopologySpreadConstraints); n != 1 {
 		t.Fatalf("%d soft constraints for one key: the API refuses that", n)
 	}
+
 	for name, s := range map[string]int{
 		"merged at home": len(spec.TopologySpreadConstraints[0].LabelSelector.MatchExpressions),
 		"merged here":    len(spec.Affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].LabelSelector.MatchExpressions),
@@ -107,6 +114,7 @@ func TestTwin_DataSourceInOwnNamespace(t *testing.T) {
 			VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{Spec: corev1.PersistentVolumeClaimSpec{DataSourceRef: ref}},
 		}}}
 	}
+
 	local := webPod()
 	local.Spec.Volumes = []corev1.Volume{source(local.Namespace), source("other"),
 		{Name: "none", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}}}
@@ -136,6 +144,7 @@ func TestReferences(t *testing.T) {
 			{ValueFrom: &corev1.EnvVarSource{SecretKeyRef: &corev1.SecretKeySelector{LocalObjectReference: *secret("s-debug")}}},
 		}}}},
 	}
+
 	for _, source := range []corev1.VolumeSource{
 		{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: *secret("c-vol")}},
 		{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: *secret(rootCAConfigMap)}},
@@ -157,10 +166,12 @@ func TestReferences(t *testing.T) {
 	} {
 		spec.Volumes = append(spec.Volumes, corev1.Volume{VolumeSource: source})
 	}
+
 	configMaps, secrets := References(&spec)
 	if want := []string{"c-env", "c-from", "c-proj", "c-vol"}; !slices.Equal(configMaps, want) {
 		t.Errorf("ConfigMaps %q, want %q", configMaps, want)
 	}
+
 	want := []string{"azure", "ceph", "cinder", "csi", "flex", "iscsi", "pull", "rbd", "s-debug", "s-from", "s-proj",
 		"scaleio", "storageos", "twice"}
 	if !slices.Equal(secrets, want) {

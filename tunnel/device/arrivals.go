@@ -36,14 +36,17 @@ func (d *Device) CountArrivals(port uint16) error {
 	if !d.kernel || port == 0 {
 		return nil
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	return d.netNS.run(func() error {
 		if d.arrivals != nil && d.arrivals.port == port {
 			if _, err := d.readArrivals(); err == nil {
 				return nil
 			}
 		}
+
 		accepted, _, err := d.linkCounts()
 		if err != nil {
 			return err
@@ -51,6 +54,7 @@ func (d *Device) CountArrivals(port uint16) error {
 		if err := d.replaceTable(port); err != nil {
 			return fmt.Errorf("set up the packet counter of device %s: %w", d.name, err)
 		}
+
 		d.arrivals = &arrivalCounter{port: port, acceptedAtStart: accepted}
 		d.drops.restart()
 		return nil
@@ -75,6 +79,7 @@ func (d *Device) linkCounts() (accepted uint64, dropped Refused, err error) {
 func (d *Device) kernelRefused(now time.Time) Refused {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	var out Refused
 	_ = d.netNS.run(func() error { // zero when the link is gone
 		_, dropped, err := d.linkCounts()
@@ -82,18 +87,22 @@ func (d *Device) kernelRefused(now time.Time) Refused {
 		if err != nil || d.arrivals == nil {
 			return err
 		}
+
 		for range samplesPerRead {
 			arrived, err := d.readArrivals()
 			if err != nil {
 				return err // the table was deleted; CountArrivals recreates it
 			}
+
 			accepted, _, err := d.linkCounts()
 			if err != nil {
 				return err
 			}
+
 			accepted -= d.arrivals.acceptedAtStart
 			d.drops.observeGap(arrived - min(arrived, accepted))
 		}
+
 		out.Data += d.drops.dataDrops(now)
 		return nil
 	})
@@ -130,6 +139,7 @@ func (d *Device) replaceTable(port uint16) error {
 	if err != nil {
 		return err
 	}
+
 	d.clearTable(conn)
 	table := conn.AddTable(d.table())
 	chain := conn.AddChain(d.chain(table))
@@ -139,6 +149,7 @@ func (d *Device) replaceTable(port uint16) error {
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.BigEndian.PutUint16(port)},
 	}
+
 	// The device does not count cookie replies, so skip them here too.
 	notCookie := []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 8, Len: 1},
@@ -154,11 +165,13 @@ func (d *Device) readArrivals() (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	table := d.table()
 	rules, err := conn.GetRules(table, d.chain(table))
 	if err != nil {
 		return 0, err
 	}
+
 	for _, rule := range rules {
 		for _, e := range rule.Exprs {
 			if counter, ok := e.(*expr.Counter); ok {
@@ -173,14 +186,17 @@ func (d *Device) readArrivals() (uint64, error) {
 func (d *Device) stopCounting() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.arrivals == nil {
 		return nil
 	}
+
 	d.arrivals = nil
 	conn, err := nftables.New()
 	if err != nil {
 		return err
 	}
+
 	d.clearTable(conn)
 	if err := conn.Flush(); err != nil {
 		return fmt.Errorf("remove nftables table %s: %w", CountingTable(d.name), err)

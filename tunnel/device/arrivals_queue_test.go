@@ -18,6 +18,7 @@ func TestCountingTable_KeepsQueuedPackets(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: network namespaces")
 	}
+
 	runtime.LockOSThread() // the thread ends with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatal(err)
@@ -25,6 +26,7 @@ func TestCountingTable_KeepsQueuedPackets(t *testing.T) {
 	if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}); err != nil {
 		t.Fatal(err)
 	}
+
 	isQueued := nfqueuetest.HoldPacket(t)
 	d := &Device{name: "test", arrivals: &arrivalCounter{}}
 	if err := errors.Join(d.replaceTable(1), d.replaceTable(2), d.stopCounting()); err != nil {

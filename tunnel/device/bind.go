@@ -56,6 +56,7 @@ func (b *bind) Open(port uint16) (fns []conn.ReceiveFunc, actual uint16, err err
 		b.d.wg.Go(b.reopen)
 		return nil, 0, err
 	}
+
 	for i, receive := range fns {
 		fns[i] = b.withCounting(receive)
 	}
@@ -98,10 +99,12 @@ func (b *bind) Send(bufs [][]byte, to conn.Endpoint) error {
 	for _, buf := range bufs {
 		largest = max(largest, len(buf))
 	}
+
 	addr := to.DstIP()
 	if b.exceedsSegmentLimit(addr, largest) {
 		return b.Bind.Send(clipBuffers(bufs), to)
 	}
+
 	err := b.Bind.Send(bufs, to)
 	switch {
 	case errors.Is(err, syscall.EMSGSIZE), len(bufs) > 1 && errors.Is(err, syscall.EINVAL): // EINVAL before Linux 5.16
@@ -113,6 +116,7 @@ func (b *bind) Send(bufs [][]byte, to conn.Endpoint) error {
 			return b.Bind.Send(bufs, withoutSource)
 		}
 	}
+
 	return err
 }
 
@@ -135,9 +139,11 @@ func clipBuffers(bufs [][]byte) [][]byte {
 func (b *bind) exceedsSegmentLimit(to netip.Addr, size int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if len(b.limits) == 0 {
 		return false
 	}
+
 	limit, ok := b.limits[to]
 	if ok && time.Now().After(limit.expires) {
 		delete(b.limits, to)

@@ -34,10 +34,12 @@ func fixZeroChecksum(packet []byte) {
 		binary.BigEndian.Uint16(packet[checksum:]) != 0 {
 		return
 	}
+
 	sum := uint64(unix.IPPROTO_UDP + len(packet) - udp)
 	for i, b := range packet[addresses:] {
 		sum += uint64(b) << (8 * (1 - i%2))
 	}
+
 	if sum%0xffff == 0 {
 		binary.BigEndian.PutUint16(packet[checksum:], 0xffff)
 	}

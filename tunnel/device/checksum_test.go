@@ -34,6 +34,7 @@ func TestRead_ZeroChecksum(t *testing.T) {
 		}
 		return append(out, text...)
 	}
+
 	for name, row := range map[string]struct{ packet, want []byte }{
 		"computes to zero":  {datagram(17, 41966, 0), datagram(17, 41966, 0xffff)},
 		"checksum omitted":  {datagram(17, 41965, 0), datagram(17, 41965, 0)},

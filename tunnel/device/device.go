@@ -92,6 +92,7 @@ func openKernel(o Options) error {
 		}
 		return fmt.Errorf("create WireGuard device %s: a link of kind %s already has that name", o.Name, old.Type())
 	}
+
 	link := &netlink.Wireguard{LinkAttrs: netlink.LinkAttrs{Name: o.Name, MTU: o.MTU}}
 	if err := netlink.LinkAdd(link); err != nil {
 		return fmt.Errorf("create WireGuard device %s: %w", o.Name, err)
@@ -157,6 +158,7 @@ func (d *Device) removeLink() error {
 	if err != nil {
 		return fmt.Errorf("remove device %s: %w", d.name, err)
 	}
+
 	return nil
 }
 

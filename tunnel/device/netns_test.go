@@ -35,6 +35,7 @@ func newNamespace(t *testing.T) *namespace {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: network namespaces")
 	}
+
 	s := &namespace{t: t}
 	created := make(chan error)
 	go func() { // the locked thread exits with the goroutine
@@ -45,10 +46,12 @@ func newNamespace(t *testing.T) *namespace {
 		}
 		created <- err
 	}()
+
 	if err := <-created; err != nil {
 		t.Skipf("cannot create a network namespace: %v", err)
 	}
 	t.Cleanup(func() { _ = s.handle.Close() })
+
 	s.must(func() error { return setLinkUp("lo") })
 	return s
 }
@@ -120,6 +123,7 @@ func newGateway(t *testing.T, s *namespace, name, addr string, mtu int) *gateway
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g := &gateway{namespace: s, name: fmt.Sprintf("%s-%d", name, os.Getpid()%1e6), key: key}
 	log := zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel))
 	g.Device, err = Open(Options{Name: g.name, MTU: mtu, ForceUserspace: true, Log: log, NetNS: s.run})
@@ -131,6 +135,7 @@ func newGateway(t *testing.T, s *namespace, name, addr string, mtu int) *gateway
 			t.Error(err)
 		}
 	})
+
 	s.must(func() error { return addAddr(g.name, addr) })
 	return g
 }
@@ -143,6 +148,7 @@ func configurePeers(t *testing.T, a, b *gateway) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	for i, pair := range [][2]*gateway{{a, b}, {b, a}} {
 		port := 51820
 		c := wgtypes.Config{PrivateKey: &pair[0].key, ListenPort: &port, Peers: []wgtypes.PeerConfig{{
@@ -165,6 +171,7 @@ func transfer(t *testing.T, a, b *namespace, to string, n int64) {
 		return err
 	})
 	defer l.Close()
+
 	got := make(chan error, 1)
 	go func() {
 		c, err := l.Accept()
@@ -177,12 +184,14 @@ func transfer(t *testing.T, a, b *namespace, to string, n int64) {
 		_, err = io.CopyN(io.Discard, c, n)
 		got <- err
 	}()
+
 	a.must(func() error {
 		c, err := net.DialTimeout("tcp", to, 30*time.Second)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
+
 		_ = c.SetDeadline(time.Now().Add(2 * time.Minute))
 		buf := make([]byte, 256<<10)
 		for left := n; left > 0; left -= int64(len(buf)) {
@@ -192,6 +201,7 @@ func transfer(t *testing.T, a, b *namespace, to string, n int64) {
 		}
 		return nil
 	})
+
 	if err := <-got; err != nil {
 		t.Errorf("bulk TCP: %v", err)
 	}
@@ -230,6 +240,7 @@ func TestDevice_Lifecycle(t *testing.T) {
 	if err := g.SetMTU(1300); err != nil {
 		t.Error(err)
 	}
+
 	s.must(func() error {
 		link, err := netlink.LinkByName(g.name)
 		if err == nil && link.Attrs().MTU != 1300 {
@@ -237,9 +248,11 @@ func TestDevice_Lifecycle(t *testing.T) {
 		}
 		return err
 	})
+
 	if err := os.Remove(socket); err != nil {
 		t.Fatal(err)
 	}
+
 	deadline := time.Now().Add(30 * time.Second)
 	for _, err := os.Stat(socket); err != nil; _, err = os.Stat(socket) {
 		if time.Now().After(deadline) {
@@ -247,22 +260,27 @@ func TestDevice_Lifecycle(t *testing.T) {
 		}
 		<-time.After(20 * time.Millisecond)
 	}
+
 	idle, err := net.Dial("unix", socket) // must not block Close
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer idle.Close()
+
 	if err := g.Close(); err != nil {
 		t.Error(err)
 	}
+
 	select {
 	case <-g.Done():
 	default:
 		t.Error("a closed device is not done")
 	}
+
 	if _, err := os.Stat(socket); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("socket after Close: %v", err)
 	}
+
 	if err := s.run(func() error {
 		_, err := netlink.LinkByName(g.name)
 		return err
@@ -280,6 +298,7 @@ func TestDevice_RetriesPortInUse(t *testing.T) {
 		holder, err = net.ListenUDP("udp4", &net.UDPAddr{Port: 51820})
 		return err
 	})
+
 	a := newGateway(t, sa, "swd", "10.5.0.1/24", 1420)
 	b := newGateway(t, sb, "swe", "10.5.0.2/24", 1420)
 	client, err := wgctrl.New()
@@ -287,10 +306,12 @@ func TestDevice_RetriesPortInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+
 	port := 51820
 	setPort := func() error { return client.ConfigureDevice(b.name, wgtypes.Config{ListenPort: &port}) }
 	_ = setPort() // the port is in use, whether or not that is reported
 	_ = holder.Close()
+
 	deadline := time.Now().Add(30 * time.Second)
 	for {
 		d, err := client.Device(b.name)
@@ -305,6 +326,7 @@ func TestDevice_RetriesPortInUse(t *testing.T) {
 		}
 		<-time.After(50 * time.Millisecond)
 	}
+
 	configurePeers(t, a, b)
 	transfer(t, sa, sb, "10.5.0.2:5001", 1<<20)
 }

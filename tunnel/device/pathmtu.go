@@ -32,6 +32,7 @@ func (d *Device) PathMTU(to netip.AddrPort) (mtu int, err error) {
 	if to.Addr().Is4() {
 		return mtu - overhead4, nil
 	}
+
 	return mtu - overhead6, nil
 }
 
@@ -42,16 +43,19 @@ func outerMTU(to netip.AddrPort) (int, error) {
 		return 0, err
 	}
 	defer c.Close()
+
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return 0, err
 	}
+
 	level := unix.IPPROTO_IP
 	option := unix.IP_MTU
 	if to.Addr().Is6() {
 		level = unix.IPPROTO_IPV6
 		option = unix.IPV6_MTU
 	}
+
 	var mtu int
 	var optionErr error
 	if err := raw.Control(func(fd uintptr) { mtu, optionErr = unix.GetsockoptInt(int(fd), level, option) }); err != nil {

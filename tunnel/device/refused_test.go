@@ -36,17 +36,21 @@ func newTestDevice(t *testing.T, addr string) *testDevice {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	e := &testDevice{t: t, tun: tuntest.NewChannelTUN(), key: key, addr: netip.MustParseAddr(addr)}
 	e.Device = newUserspace(Options{Name: addr, Log: zap.NewNop()}, e.tun.TUN())
 	t.Cleanup(func() { _ = e.Close() })
+
 	e.set("private_key=%s\nlisten_port=0\n", hexOf(key))
 	if err := e.userspace.Up(); err != nil {
 		t.Fatal(err)
 	}
+
 	config, err := e.userspace.IpcGet()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for line := range bytes.Lines([]byte(config)) {
 		_, _ = fmt.Sscanf(string(line), "listen_port=%d", &e.port)
 	}
@@ -111,6 +115,7 @@ func newUDPProxy(t *testing.T, port int) *udpProxy {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w := &udpProxy{t: t, socket: socket, target: netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(port))}
 	done := make(chan struct{})
 	go func() {
@@ -131,6 +136,7 @@ func (w *udpProxy) run() {
 		if err != nil {
 			return
 		}
+
 		to := w.target
 		w.mu.Lock()
 		if from == w.target {

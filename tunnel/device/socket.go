@@ -33,6 +33,7 @@ func removeSocket(directory, name string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the configuration socket of device %s: %w", name, err)
 	}
+
 	err = os.Remove(directory)
 	gone := err == nil || errors.Is(err, fs.ErrNotExist)
 	inUse := errors.Is(err, syscall.ENOTEMPTY) || errors.Is(err, syscall.EBUSY)

@@ -18,10 +18,12 @@ func TestRemoveSocket_OnlyIfStale(t *testing.T) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(dir, "spillway0.sock")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	listener.SetUnlinkOnClose(false) // as after SIGKILL
 	if err := removeSocket(dir, "spillway0"); err != nil {
 		t.Errorf("socket in use: %v", err)
@@ -35,6 +37,7 @@ func TestRemoveSocket_OnlyIfStale(t *testing.T) {
 	if err := removeSocket(dir, "spillway0"); err != nil {
 		t.Errorf("stale socket: %v", err)
 	}
+
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
 		t.Errorf("the directory was not removed: %v", err)
 	}

@@ -27,11 +27,13 @@ func openUserspace(o Options) (*Device, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create device %s: %w", o.Name, withTUNHint(err))
 	}
+
 	d := newUserspace(o, link)
 	if err := d.listen(); err != nil {
 		d.userspace.Close()
 		return nil, err
 	}
+
 	d.wg.Go(d.serve)
 	return d, nil
 }
@@ -83,10 +85,12 @@ func (d *Device) listen() error {
 		return fmt.Errorf("create the configuration socket of device %s: %w", d.name, err)
 	}
 	defer file.Close() // UAPIListen has its own copy
+
 	socket, err := ipc.UAPIListen(d.name, file)
 	if err != nil {
 		return fmt.Errorf("listen on the configuration socket of device %s: %w", d.name, err)
 	}
+
 	d.mu.Lock()
 	d.socket = socket
 	d.mu.Unlock()
@@ -99,11 +103,13 @@ func (d *Device) serve() {
 		d.mu.Lock()
 		socket := d.socket
 		d.mu.Unlock()
+
 		c, err := socket.Accept()
 		if err == nil {
 			d.wg.Go(func() { d.handleConn(c) })
 			continue
 		}
+
 		_ = socket.Close() // already broken
 		for err != nil {
 			select {
@@ -121,11 +127,13 @@ func (d *Device) handleConn(c net.Conn) {
 	d.mu.Lock()
 	d.conns[c] = struct{}{}
 	d.mu.Unlock()
+
 	select {
 	case <-d.closing: // closeSocket may have missed this one
 		_ = c.Close()
 	default:
 	}
+
 	d.userspace.IpcHandle(c) // closes c
 	d.mu.Lock()
 	delete(d.conns, c)

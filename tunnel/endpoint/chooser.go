@@ -90,9 +90,11 @@ func New(o Options) *Chooser {
 func (c *Chooser) Exclude(cidrs []netip.Prefix) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if slices.Equal(*c.excluded.Load(), cidrs) {
 		return
 	}
+
 	cidrs = slices.Clone(cidrs)
 	c.excluded.Store(&cidrs)
 	for _, e := range c.entries {
@@ -116,6 +118,7 @@ func (c *Chooser) isForbidden(a netip.Addr) bool {
 func (c *Chooser) Set(paths map[Key]Candidates) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := time.Now()
 	changed := false
 	for key, candidates := range paths {
@@ -127,16 +130,19 @@ func (c *Chooser) Set(paths map[Key]Candidates) {
 			e = &entry{key: key}
 			c.entries[key] = e
 		}
+
 		e.candidates = Candidates{UDP: slices.Clone(candidates.UDP), TLS: slices.Clone(candidates.TLS)}
 		c.updateCandidatesLocked(now, e)
 		changed = true
 	}
+
 	for key := range c.entries {
 		if _, ok := paths[key]; !ok {
 			delete(c.entries, key)
 			changed = true
 		}
 	}
+
 	if changed {
 		c.enqueue()
 	}
@@ -194,10 +200,12 @@ func (c *Chooser) Current(key Key) Selection {
 func (c *Chooser) InUse(key Key, device netip.AddrPort) Selection {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	e := c.entries[key]
 	if e == nil {
 		return Selection{}
 	}
+
 	device = netip.AddrPortFrom(device.Addr().Unmap(), device.Port())
 	i := slices.IndexFunc(e.state.udp, func(t target) bool { return t.addr == device })
 	switch {

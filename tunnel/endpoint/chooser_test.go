@@ -45,6 +45,7 @@ func newFixture(t *testing.T, port uint16) *fixture {
 		default:
 		}
 	}})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { w.chooser.Run(ctx) })
@@ -79,9 +80,11 @@ func (w *fixture) waitForChanged(key Key, times int) {
 		w.mu.Lock()
 		n := w.changed[key]
 		w.mu.Unlock()
+
 		if n >= times {
 			return
 		}
+
 		select {
 		case <-w.notify:
 		case <-deadline:
@@ -120,14 +123,17 @@ func TestChooser_NotifiesAndRemovesPaths(t *testing.T) {
 	if sel := w.chooser.Current(other); sel != (Selection{}) {
 		t.Errorf("a path without candidates has selection %+v", sel)
 	}
+
 	w.chooser.Set(paths) // no change
 	delete(paths, key)
 	w.chooser.Set(paths)
 	if sel := w.chooser.Current(key); sel != (Selection{}) {
 		t.Errorf("a removed path has selection %+v", sel)
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.changed[key] != 2 || w.changed[other] != 0 {
 		t.Errorf("got Changed calls %v, want two changes of the first path only", w.changed)
 	}
@@ -141,6 +147,7 @@ func TestChooser_ResolvesNames(t *testing.T) {
 	if !sel.Addr.Addr().IsLoopback() || sel.Addr.Port() != 51820 || sel.Name != "localhost:51820" {
 		t.Errorf("localhost is at %+v", sel)
 	}
+
 	w.chooser.Set(nil)
 	w.chooser.Set(map[Key]Candidates{key: {UDP: []string{"unknown.invalid:51820"}, TLS: []string{"127.0.0.1:9"}}})
 	w.advance(key, tlsFallbackDelay)
@@ -155,6 +162,7 @@ func TestChooser_SkipsLocalAddresses(t *testing.T) {
 	c.hosts["localhost"] = &hostEntry{addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("198.51.100.1")}}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	got, _ := c.targetsLocked([]string{
 		"127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "169.254.169.254:1", "[fe80::1]:1", "224.0.0.1:1",
 		"0.0.0.0:1", "localhost:1", "192.0.2.1:1",
@@ -176,6 +184,7 @@ func TestChooser_ExcludedCIDRs(t *testing.T) {
 	}}
 	c.Set(map[Key]Candidates{key: {UDP: []string{"peer.example:1"}}})
 	c.Exclude([]netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00:10::/64")})
+
 	want := target{"peer.example:1", netip.AddrPortFrom(public, 1)}
 	if got := c.entries[key].state; !slices.Equal(got.udp, []target{want}) || got.udpTarget != want {
 		t.Errorf("uses %v of %v, want only %v", got.udpTarget, got.udp, want)
@@ -189,12 +198,14 @@ func TestChooser_ExcludedCIDRs_TLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	core, logs := observer.New(zap.DebugLevel)
 	c := New(Options{Port: uint16(listener.Addr().(*net.TCPAddr).Port), Near: true, Log: zap.New(core)})
 	c.Exclude([]netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")})
 	c.Set(map[Key]Candidates{{Peer: "berlin"}: {TLS: []string{fmt.Sprint("localhost:", c.opts.Port)}}})
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
+
 	running.Go(func() { c.Run(t.Context()) })
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(5 * time.Millisecond) {
 		if attempts := logs.FilterMessage("relay is not connected").All(); len(attempts) > 0 {
@@ -222,9 +233,11 @@ func newTestDevice(t *testing.T, addr string) *testDevice {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	e := &testDevice{t: t, tun: tuntest.NewChannelTUN(), key: key, addr: netip.MustParseAddr(addr)}
 	e.dev = device.NewDevice(e.tun.TUN(), conn.NewStdNetBind(), device.NewLogger(device.LogLevelSilent, ""))
 	t.Cleanup(e.dev.Close)
+
 	e.set("private_key=%s\nlisten_port=0\n", hex.EncodeToString(key[:]))
 	if err := e.dev.Up(); err != nil {
 		t.Fatal(err)
@@ -246,6 +259,7 @@ func (e *testDevice) get(name string) string {
 	if err != nil {
 		e.t.Fatal(err)
 	}
+
 	for line := range strings.Lines(config) {
 		if value, ok := strings.CutPrefix(line, name+"="); ok {
 			return strings.TrimSpace(value)
@@ -284,6 +298,7 @@ func startTraffic(a, b *testDevice) (arrived chan struct{}, stop func()) {
 	wg.Go(func() {
 		ticker := time.NewTicker(20 * time.Millisecond)
 		defer ticker.Stop()
+
 		for {
 			select {
 			case <-done:
@@ -307,6 +322,7 @@ func startTraffic(a, b *testDevice) (arrived chan struct{}, stop func()) {
 			}
 		}
 	})
+
 	return arrived, sync.OnceFunc(func() {
 		close(done)
 		wg.Wait()
@@ -331,6 +347,7 @@ func startServer(t *testing.T, target netip.AddrPort) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	addr := l.Addr().(*net.TCPAddr).AddrPort()
 	_ = l.Close() // the server opens it again
 	ctx, cancel := context.WithCancel(t.Context())

@@ -15,6 +15,7 @@ func TestInUse(t *testing.T) {
 		nat    = "198.51.100.7:4711"
 		relay  = "127.0.0.1:4001"
 	)
+
 	udp := []target{{first, netip.MustParseAddrPort(first)}, {"gw.example.org:51840", netip.MustParseAddrPort(second)}}
 	onUDP := Selection{Addr: udp[0].addr, Transport: UDP, Name: first}
 	onTLS := Selection{Addr: netip.MustParseAddrPort(relay), Transport: TLS, Name: first}

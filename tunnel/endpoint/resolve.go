@@ -47,6 +47,7 @@ func (c *Chooser) targetsLocked(names []string) (targets []target, hasUDP bool) 
 		if !ok {
 			continue
 		}
+
 		hasUDP = true
 		var addrs []netip.Addr
 		if a, err := netip.ParseAddr(host); err == nil {
@@ -54,6 +55,7 @@ func (c *Chooser) targetsLocked(names []string) (targets []target, hasUDP bool) 
 		} else if l := c.hosts[host]; l != nil {
 			addrs = l.addrs
 		}
+
 		for _, a := range addrs {
 			t := target{name, netip.AddrPortFrom(a.Unmap(), port)}
 			if !c.isForbidden(a) && !slices.ContainsFunc(targets, func(o target) bool { return o.addr == t.addr }) {
@@ -61,6 +63,7 @@ func (c *Chooser) targetsLocked(names []string) (targets []target, hasUDP bool) 
 			}
 		}
 	}
+
 	return targets, hasUDP
 }
 
@@ -102,6 +105,7 @@ func hostNames(candidates []string) []string {
 			hosts = append(hosts, host)
 		}
 	}
+
 	return hosts
 }
 
@@ -117,14 +121,17 @@ func (c *Chooser) hostEntryLocked(host string) *hostEntry {
 func (c *Chooser) resolveHost(ctx context.Context, host string) {
 	lookupCtx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
+
 	addrs, err := net.DefaultResolver.LookupNetIP(lookupCtx, "ip", host)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := time.Now()
 	l := c.hosts[host]
 	if l == nil || ctx.Err() != nil {
 		return
 	}
+
 	l.running = false
 	l.next = now.Add(resolveInterval)
 	if err != nil {
@@ -139,6 +146,7 @@ func (c *Chooser) resolveHost(ctx context.Context, host string) {
 		}
 		l.addrs = addrs
 	}
+
 	l.failing = err != nil
 	for _, e := range c.entries {
 		if slices.ContainsFunc(e.candidates.UDP, func(name string) bool {

@@ -50,8 +50,10 @@ func (c *Chooser) Run(ctx context.Context) {
 	r := &runner{chooser: c, relays: map[*entry]*activeRelay{}}
 	defer r.wg.Wait()
 	defer cancel()
+
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		changed := c.reconcile(ctx, r)
 		for _, key := range changed {
@@ -59,11 +61,13 @@ func (c *Chooser) Run(ctx context.Context) {
 				c.opts.Changed(key)
 			}
 		}
+
 		var due <-chan time.Time
 		if !r.next.IsZero() {
 			timer.Reset(time.Until(r.next))
 			due = timer.C
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -77,16 +81,19 @@ func (c *Chooser) Run(ctx context.Context) {
 func (c *Chooser) reconcile(ctx context.Context, r *runner) []Key {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := time.Now()
 	var changed []Key
 	r.next = time.Time{}
 	r.requeueAt(c.resolveLocked(ctx, r, now))
+
 	for key, e := range c.entries {
 		probeUDP := e.state.step(now)
 		selection := r.syncSelection(ctx, now, e)
 		if probeUDP {
 			r.startUDPProbe(ctx, e)
 		}
+
 		r.requeueAt(e.state.nextDeadline())
 		if selection != e.selection {
 			c.opts.Log.Info("selected peer endpoint", zap.String("peer", key.Peer), zap.Int("slot", key.Slot),
@@ -96,6 +103,7 @@ func (c *Chooser) reconcile(ctx context.Context, r *runner) []Key {
 			changed = append(changed, key)
 		}
 	}
+
 	return append(changed, r.stopUnusedRelays(now)...)
 }
 
@@ -119,6 +127,7 @@ func (r *runner) syncSelection(ctx context.Context, now time.Time, e *entry) Sel
 			return Selection{}
 		}
 	}
+
 	return Selection{Addr: active.client.LocalAddr(), Transport: TLS, Name: active.name}
 }
 
@@ -128,15 +137,18 @@ func (r *runner) startRelay(ctx context.Context, e *entry) *activeRelay {
 		_ = old.client.Close()
 		delete(r.relays, e)
 	}
+
 	o := relay.Options{
 		Server: e.state.relay, Log: r.chooser.opts.Log, Refuse: r.chooser.isForbidden, Proxy: r.chooser.opts.Proxy,
 		WireGuard: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), r.chooser.opts.Port+uint16(e.key.Slot)),
 	}
+
 	client, err := relay.Dial(o)
 	if err != nil {
 		r.chooser.opts.Log.Warn("failed to start relay client", zap.String("peer", e.key.Peer), zap.Int("slot", e.key.Slot), zap.Error(err))
 		return nil
 	}
+
 	active := &activeRelay{name: e.state.relay, client: client, attemptStart: e.state.attemptStart}
 	r.relays[e] = active
 	r.wg.Go(func() { _ = client.Run(ctx) }) // reconnects until it is closed
@@ -150,11 +162,13 @@ func (r *runner) startUDPProbe(ctx context.Context, e *entry) {
 		e.state.probeFailed(time.Now())
 		return
 	}
+
 	targets := e.state.udp
 	var addrs []netip.AddrPort
 	for _, t := range targets {
 		addrs = append(addrs, t.addr)
 	}
+
 	r.wg.Go(func() {
 		i, err := active.client.Try(ctx, addrs)
 		r.chooser.mu.Lock()
@@ -186,5 +200,6 @@ func (r *runner) stopUnusedRelays(now time.Time) (keys []Key) {
 		}
 		r.requeueAt(active.stopAt)
 	}
+
 	return keys
 }

@@ -74,6 +74,7 @@ func (s *pathState) setUp(now time.Time, up bool) {
 	if s.up == up {
 		return
 	}
+
 	s.up = up
 	s.peerInitiated = up && !s.hasUDP && len(s.tls) == 0
 	switch {
@@ -150,6 +151,7 @@ func (s *pathState) step(now time.Time) (probeUDP bool) {
 	case len(s.udp) > 1 && !now.Before(s.attemptStart.Add(udpAttemptTimeout)):
 		s.selectUDP(now, s.udp, slices.Index(s.udp, s.udpTarget)+1)
 	}
+
 	return false
 }
 

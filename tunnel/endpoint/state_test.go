@@ -58,6 +58,7 @@ func simulate(events []event, until time.Duration, reachable string) string {
 			events[0].apply(&c, now)
 			events = events[1:]
 		}
+
 		if c.step(now) {
 			fmt.Fprintf(&b, "%v probe\n", now.Sub(start))
 			if i := strings.IndexAny(reachable, "abc"); i >= 0 {
@@ -66,6 +67,7 @@ func simulate(events []event, until time.Duration, reachable string) string {
 				c.probeFailed(now)
 			}
 		}
+
 		current := "nothing"
 		switch {
 		case c.onTLS:
@@ -73,10 +75,12 @@ func simulate(events []event, until time.Duration, reachable string) string {
 		case c.udpTarget.addr.IsValid():
 			current = "UDP " + c.udpTarget.name
 		}
+
 		if current != previous {
 			fmt.Fprintf(&b, "%v %s\n", now.Sub(start), current)
 			previous = current
 		}
+
 		next := c.nextDeadline()
 		if len(events) > 0 && (next.IsZero() || start.Add(events[0].at).Before(next)) {
 			next = start.Add(events[0].at)
@@ -175,12 +179,14 @@ func FuzzPathState(f *testing.F) {
 					c.probeFailed(now)
 				}
 			}
+
 			for steps := 0; !c.up && !c.nextDeadline().IsZero() && !c.nextDeadline().After(now); steps++ {
 				c.step(now)
 				if steps > 10 {
 					t.Fatalf("the deadline does not advance: %+v", c)
 				}
 			}
+
 			if !c.up && len(c.udp)+len(c.tls) > 0 && !c.onTLS && !c.udpTarget.addr.IsValid() && !c.hasUDP {
 				t.Fatalf("no endpoint is selected although there are candidates: %+v", c)
 			}
@@ -198,15 +204,18 @@ func TestPathState_RestartAttempt(t *testing.T) {
 	var s pathState
 	now := time.Unix(0, 0)
 	s.setCandidates(now, []target{holder, standby}, []string{"a:1"}, true)
+
 	for range 2 * tlsFallbackDelay / time.Second {
 		now = now.Add(time.Second)
 		s.step(now)
 		s.restartAttempt(now)
 	}
+
 	s.step(now.Add(udpAttemptTimeout - 1))
 	if s.onTLS || s.udpTarget != holder {
 		t.Errorf("it has moved on to %v (TLS: %t)", s.udpTarget, s.onTLS)
 	}
+
 	s.step(now.Add(udpAttemptTimeout))
 	if s.udpTarget != standby {
 		t.Errorf("it stays at %v after the timeout", s.udpTarget)

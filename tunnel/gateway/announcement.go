@@ -38,6 +38,7 @@ func (a announcement) encode() []byte {
 	if a.leaving {
 		b[1] |= 2
 	}
+
 	binary.BigEndian.PutUint32(b[2:], a.session)
 	binary.BigEndian.PutUint32(b[6:], a.version)
 	for slot := range MaxSlots {
@@ -54,6 +55,7 @@ func decodeAnnouncement(b []byte) (announcement, error) {
 	if len(b) < announcementHeaderSize || b[0] != announcementVersion || len(b) != announcementHeaderSize+claimSize*int(b[10]) {
 		return announcement{}, errMalformed
 	}
+
 	a := announcement{
 		session: binary.BigEndian.Uint32(b[2:]), version: binary.BigEndian.Uint32(b[6:]),
 		gateway: b[1]&1 != 0, leaving: b[1]&2 != 0, claims: map[int]uint64{},
@@ -64,6 +66,7 @@ func decodeAnnouncement(b []byte) (announcement, error) {
 		}
 		a.claims[int(b[0])] = binary.BigEndian.Uint64(b[1:])
 	}
+
 	return a, nil
 }
 
@@ -84,6 +87,7 @@ func decodeHolders(b []byte) ([]Holder, error) {
 	if len(b) == 0 || b[0] > MaxSlots {
 		return nil, errMalformed
 	}
+
 	holders := make([]Holder, b[0])
 	b = b[1:]
 	for n := range holders {
@@ -94,6 +98,7 @@ func decodeHolders(b []byte) ([]Holder, error) {
 		holders[n] = Holder{Epoch: binary.BigEndian.Uint64(b), Node: string(b[9:end])}
 		b = b[end:]
 	}
+
 	return holders, nil
 }
 

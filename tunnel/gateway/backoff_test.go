@@ -32,20 +32,24 @@ func TestFailoverBackoff(t *testing.T) {
 				}
 				return tab.slotsToTake(at)
 			}
+
 			if due := missPings(now); len(due) != 1 || !tab.finishTake(0, 4, nil, now) {
 				t.Fatalf("due %v: the slot of b is not taken", due)
 			}
 			if row.declaredDead {
 				tab.join("b", member{joinedAt: now})
 			}
+
 			tab.recordAnnouncement("b", announcement{session: row.session, version: 2}, now)
 			if got := tab.backoff.delay(now); got != row.want {
 				t.Fatalf("delay is %s, want %s", got, row.want)
 			}
+
 			now = now.Add(initialFailoverBackoff)
 			// b takes the slot back
 			tab.recordAnnouncement("b", announcement{session: row.session, version: 3, claims: claims(5)}, now)
 			tab.recordPing("b", true, now)
+
 			delay := tab.backoff.delay(now)
 			if delay == 0 || delay < 2*row.want {
 				t.Fatalf("delay is %s after losing the slot again", delay)
@@ -72,13 +76,16 @@ func TestFailoverBackoff_CoalescesFalseAlarms(t *testing.T) {
 		p.recordFalseAlarm(now)
 		now = now.Add(initialFailoverBackoff / 10)
 	}
+
 	if got := p.delay(now); got != initialFailoverBackoff {
 		t.Errorf("delay is %s after one burst, want %s", got, initialFailoverBackoff)
 	}
+
 	for range 10 {
 		now = now.Add(maxFailoverBackoff)
 		p.recordFalseAlarm(now)
 	}
+
 	if got := p.delay(now); got != maxFailoverBackoff {
 		t.Errorf("delay is %s after many false alarms, want %s", got, maxFailoverBackoff)
 	}
@@ -110,6 +117,7 @@ func TestFailoverBackoff_SlowHolder(t *testing.T) {
 			if _, ok := tab.tcpProbeTargets(now)["b"]; !ok {
 				t.Error("b is not a TCP probe target")
 			}
+
 			tab.backoff.slow["b"] = true
 			missPings := func(at time.Time) []int {
 				for range lostThreshold {
@@ -117,6 +125,7 @@ func TestFailoverBackoff_SlowHolder(t *testing.T) {
 				}
 				return tab.slotsToTake(at)
 			}
+
 			if declaredDead {
 				tab.leave("b", now)
 			}
@@ -126,6 +135,7 @@ func TestFailoverBackoff_SlowHolder(t *testing.T) {
 			if due := missPings(now.Add(maxFailoverBackoff)); len(due) != 1 {
 				t.Errorf("takes %v after the maximum delay, want one slot", due)
 			}
+
 			tab.pending = map[int]Holder{}
 			tab.backoff.slow["b"] = false
 			if due := missPings(now.Add(time.Second)); len(due) != 1 {
@@ -187,9 +197,11 @@ func TestFailoverBackoff_TCPProbeInFlight(t *testing.T) {
 			if gossip {
 				tab.recordAnnouncement("b", announced, now)
 			}
+
 			for range lostThreshold {
 				tab.recordPing("b", false, now)
 			}
+
 			if due := tab.slotsToTake(now); len(due) != 0 {
 				t.Errorf("%s: takes %v before the TCP probe completed", name, due)
 			}

@@ -42,6 +42,7 @@ func (p *Pool) memberlistConfig(tr memberlist.Transport) *memberlist.Config {
 	c.DeadNodeReclaimTime = time.Nanosecond // a dead member may rejoin from another address
 	c.Transport = tr
 	c.LogOutput = logWriter{p.log.Named("memberlist"), p.sampledLog}
+
 	d := delegate{p}
 	c.Delegate = d
 	c.Events = d
@@ -68,6 +69,7 @@ func (d delegate) NotifyMsg(b []byte) {
 		d.pool.log.Debug("invalid message in gateway pool", zap.Error(err))
 		return
 	}
+
 	switch msg.kind {
 	case msgAnnouncement:
 		d.handleAnnouncement(msg.from, msg.announcement)
@@ -107,6 +109,7 @@ func (d delegate) MergeRemoteState(b []byte, _ bool) {
 		d.pool.log.Debug("invalid remote state in gateway pool", zap.Error(err))
 		return
 	}
+
 	d.pool.updateTable(func(t *slotTable, now time.Time) {
 		t.synced = true
 		for slot, h := range holders {

@@ -14,6 +14,7 @@ func (r *runner) leave() error {
 	r.group.Go(func() { left <- r.list.Leave(leaveTimeout) })
 	ticker := time.NewTicker(leavePingInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case err := <-left:

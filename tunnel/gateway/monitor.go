@@ -78,15 +78,18 @@ func (t *slotTable) recordPing(name string, answered bool, now time.Time) (indir
 	if !ok {
 		return false
 	}
+
 	if answered {
 		m.misses = 0
 		m.lost = false
 		delete(t.backoff.slow, name)
 		return false
 	}
+
 	if m.misses == 0 {
 		m.silentSince = now
 	}
+
 	m.misses++
 	m.lost = m.misses >= lostThreshold && now.Sub(m.lastIndirectAck) >= indirectAckTTL &&
 		now.Sub(m.silentSince) >= t.backoff.delayFor(name, now)
@@ -114,6 +117,7 @@ func (t *slotTable) responsiveMembers(exclude string, n int) []string {
 			names = append(names, name)
 		}
 	}
+
 	names = append(names, gateways...)
 	return names[:min(n, len(names))]
 }

@@ -54,9 +54,11 @@ func (f faultyTransport) WriteTo(b []byte, address string) (time.Time, error) {
 	if f.isBlocked(address) {
 		return time.Now(), nil
 	}
+
 	f.net.mu.Lock()
 	delay := f.net.sendDelay[f.self]
 	f.net.mu.Unlock()
+
 	if delay > 0 {
 		b = slices.Clone(b)
 		time.AfterFunc(delay, func() { _, _ = f.Transport.WriteTo(b, address) }) // like UDP: a lost packet is not reported
@@ -148,15 +150,18 @@ func (n *testNetwork) start(name string, slots int, key []byte) *Pool {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	faulty := faultyTransport{tr, n, n.addr(name).String()}
 	log := zap.NewNop() // a benchmark prints its log even when it passes
 	if _, ok := n.t.(*testing.T); ok {
 		log = zaptest.NewLogger(n.t, zaptest.Level(zap.InfoLevel)).Named(name)
 	}
+
 	p := New(Config{
 		Node: name, Addr: n.addr(name), Port: n.port, Key: key, Fence: n.fence, Log: log,
 		Changed: func() { signal(n.changed) }, transport: faulty, canConnect: faulty.canConnect,
 	})
+
 	var gateways []string
 	var nodes []NodeAddr
 	for _, other := range n.names {
@@ -165,6 +170,7 @@ func (n *testNetwork) start(name string, slots int, key []byte) *Pool {
 		}
 		nodes = append(nodes, NodeAddr{other, n.addr(other)})
 	}
+
 	p.SetCluster(gateways, nodes, slots)
 	ctx, stop := context.WithCancel(n.t.Context())
 	done := make(chan struct{})
@@ -174,6 +180,7 @@ func (n *testNetwork) start(name string, slots int, key []byte) *Pool {
 			n.t.Error(err)
 		}
 	}()
+
 	n.pools[name] = p
 	n.stops[name] = func() {
 		stop()
@@ -197,10 +204,12 @@ func (n *testNetwork) waitFor(what string, names []string, cond func(name string
 	deadline := time.After(time.Minute)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+
 	for {
 		if !slices.ContainsFunc(names, func(name string) bool { return !cond(name, n.pools[name]) }) {
 			return time.Since(begin)
 		}
+
 		select {
 		case <-n.changed:
 		case <-tick.C:

@@ -93,6 +93,7 @@ func New(c Config) *Pool {
 	if c.canConnect == nil {
 		c.canConnect = canConnect
 	}
+
 	p := &Pool{
 		config: c, log: c.Log, recovery: recovery.New(c.Log, "gossip"),
 		sampledLog: c.Log.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
@@ -101,9 +102,11 @@ func New(c Config) *Pool {
 		wake: make(chan struct{}, 1), publish: make(chan struct{}, 1), join: make(chan struct{}, 1), pingRequests: make(chan message, 16),
 		table: newSlotTable(c.Node, c.Gateway, rand.Uint32()|1, time.Now()),
 	}
+
 	for slot, h := range c.Known {
 		p.table.observe(slot, h, time.Now())
 	}
+
 	p.table.slots = min(len(c.Known), MaxSlots)
 	return p
 }
@@ -121,9 +124,11 @@ func (p *Pool) SetCluster(gateways []string, nodes []NodeAddr, slots int) {
 		t.slots = slots
 	}
 	p.mu.Unlock()
+
 	if same {
 		return
 	}
+
 	signal(p.join)
 	signal(p.wake)
 }
@@ -184,6 +189,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open gateway pool on %s port %d: %w", p.config.Addr, p.config.Port, err)
 	}
+
 	workerCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	r := &runner{Pool: p, list: list, gossip: make(chan struct{}, 1)}
 	r.group.Go(func() { r.joinLoop(workerCtx) })
@@ -192,6 +198,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	r.group.Go(func() { r.gossipLoop(workerCtx) })
 	r.group.Go(func() { r.servePingRequests(workerCtx) })
 	r.loop(ctx, workerCtx)
+
 	leaveErr := r.leave()
 	stop()
 	r.group.Wait()
@@ -210,6 +217,7 @@ func (p *Pool) open() (*memberlist.Memberlist, error) {
 		}
 		tr = socketTransport
 	}
+
 	list, err := memberlist.Create(p.memberlistConfig(tr))
 	if err != nil {
 		return nil, errors.Join(err, tr.Shutdown())

@@ -58,6 +58,7 @@ func TestPool_KilledHolderIsReplaced(t *testing.T) {
 				for _, name := range names {
 					n.start(name, 1, make([]byte, 32))
 				}
+
 				t.Log("converged after", n.waitFor("a holder", names, func(_ string, p *Pool) bool {
 					return len(p.Members()) == len(names) && allHeld(p, anyHolder)
 				}))
@@ -83,6 +84,7 @@ func TestPool_OverSockets(t *testing.T) {
 	for _, name := range names {
 		n.start(name, 1, make([]byte, 32))
 	}
+
 	n.waitFor("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == len(names) && allHeld(p, anyHolder) })
 	old := n.pools["n1"].Holders()[0].Node
 	n.stops[old]()
@@ -100,11 +102,13 @@ func TestPool_BusyHolderKeepsSlot(t *testing.T) {
 		for _, name := range names {
 			n.start(name, 1, make([]byte, 32))
 		}
+
 		n.waitFor("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == len(names) && allHeld(p, anyHolder) })
 		before := n.pools["g1"].Holders()[0]
 		n.mu.Lock()
 		n.sendDelay[n.addr(before.Node).String()] = 2 * probeTimeout
 		n.mu.Unlock()
+
 		for end := time.Now().Add(3 * time.Second); time.Now().Before(end); <-time.After(tickInterval) {
 			for _, name := range names {
 				if got := n.pools[name].Holders()[0]; got != before {
@@ -122,11 +126,13 @@ func TestPool_SlotsAreSpreadAndMoveBack(t *testing.T) {
 		for _, name := range names {
 			n.start(name, 2, make([]byte, 32))
 		}
+
 		spread := func(_ string, p *Pool) bool {
 			return allHeld(p, anyHolder) && p.Holders()[0].Node != p.Holders()[1].Node
 		}
 		n.waitFor("both slots held", names, spread)
 		n.stops["g2"]()
+
 		rest := []string{"g1", "n1"}
 		n.waitFor("one gateway holds both", rest, func(_ string, p *Pool) bool {
 			return allHeld(p, func(_ int, h Holder) bool { return h.Node == "g1" })
@@ -149,16 +155,19 @@ func TestPool_QuickRestart(t *testing.T) {
 		for _, name := range names {
 			n.start(name, 2, make([]byte, 32))
 		}
+
 		n.waitFor("both slots held", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && allHeld(p, anyHolder) })
 		n.mu.Lock()
 		n.dialDelay[n.addr("g1").String()] = 600 * time.Millisecond
 		n.mu.Unlock()
+
 		n.stops["g2"]()
 		n.waitFor("one gateway holds both", []string{"n1"}, func(_ string, p *Pool) bool {
 			return allHeld(p, func(_ int, h Holder) bool { return h.Node == "g1" })
 		})
 		kept := n.pools["n1"].Holders()
 		n.start("g2", 2, make([]byte, 32))
+
 		for range 40 {
 			signal(n.pools["n1"].join)
 			<-time.After(20 * time.Millisecond)
@@ -197,6 +206,7 @@ func TestPool_DetectsDroppedGossip(t *testing.T) {
 	if !p.tryGossip(list) {
 		t.Error("an accepted update is reported as dropped")
 	}
+
 	p.updateTable(func(t *slotTable, now time.Time) { t.claim(0, ownClaim{epoch: 1}, now) })
 	list.busy = true
 	if p.tryGossip(list) {
@@ -211,16 +221,19 @@ func TestPool_LeavesGracefully(t *testing.T) {
 		for _, name := range names {
 			n.start(name, 1, make([]byte, 32))
 		}
+
 		n.waitFor("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && allHeld(p, anyHolder) })
 		old := n.pools["n1"].Holders()[0]
 		rest := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old.Node })
 		begin := time.Now()
 		go n.stops[old.Node]()
+
 		took := n.waitFor("another holder", rest, func(_ string, p *Pool) bool {
 			return allHeld(p, func(_ int, h Holder) bool { return h.Node != old.Node })
 		})
 		n.stops[old.Node]()
 		t.Log("another holder after", took, "left after", time.Since(begin))
+
 		took = n.waitFor("one member fewer", rest, func(_ string, p *Pool) bool { return len(p.Members()) == 2 })
 		if suspected := 3 * probeInterval; took >= suspected {
 			t.Errorf("no leave notice: the other members took %s, as long as for a killed node", took)
@@ -235,6 +248,7 @@ func TestPool_RejoinsAfterPartition(t *testing.T) {
 		for _, name := range names {
 			n.start(name, 1, make([]byte, 32))
 		}
+
 		n.waitFor("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == 2 && allHeld(p, anyHolder) })
 		n.setPartition(1, "g2")
 		n.waitFor("the partition", names, func(_ string, p *Pool) bool { return len(p.Members()) == 1 })
@@ -242,10 +256,12 @@ func TestPool_RejoinsAfterPartition(t *testing.T) {
 		t.Log("rejoined after", n.waitFor("agreement after rejoining", names, func(_ string, p *Pool) bool {
 			return len(p.Members()) == 2 && allHeld(p, anyHolder) && p.Holders()[0] == n.pools["g1"].Holders()[0]
 		}))
+
 		claiming := 0
 		for _, m := range n.pools["g1"].Members() {
 			claiming += len(m.Slots)
 		}
+
 		if claiming != 1 {
 			t.Errorf("members %+v", n.pools["g1"].Members())
 		}
@@ -260,6 +276,7 @@ func TestPool_FenceUnreachable(t *testing.T) {
 		for _, name := range names {
 			n.start(name, 1, make([]byte, 32))
 		}
+
 		n.waitFor("a holder", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 && allHeld(p, anyHolder) })
 		old := n.pools["g1"].Holders()[0]
 		rest := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == old.Node })
@@ -280,6 +297,7 @@ func TestPool_RejoinsWithSameName(t *testing.T) {
 		for _, name := range names {
 			n.start(name, 1, make([]byte, 32))
 		}
+
 		n.waitFor("all members", names, func(_ string, p *Pool) bool { return len(p.Members()) == 3 })
 		for _, noticed := range []bool{false, true} { // whether the others detect the failure before the restart
 			n.setPartition(-1, "n2") // as if killed: the leave notice is lost
@@ -288,6 +306,7 @@ func TestPool_RejoinsWithSameName(t *testing.T) {
 			if noticed {
 				n.waitFor("noticed", rest, func(_ string, p *Pool) bool { return len(p.Members()) == 2 })
 			}
+
 			n.setPartition(0, "n2")
 			restarted := n.start("n2", 1, make([]byte, 32))
 			t.Log("accepted after", n.waitFor("the new process", rest, func(_ string, p *Pool) bool {
@@ -339,6 +358,7 @@ func TestPool_JoinTargets(t *testing.T) {
 	if all, gateways := r.joinTargets(false); len(all) != 2 || gateways != 1 || all[0] != "192.0.2.2:7947" {
 		t.Errorf("with a gateway missing, targets are %v", all)
 	}
+
 	p.updateTable(func(t *slotTable, now time.Time) { t.join("g2", member{joinedAt: now}) })
 	<-p.wake
 	if all, _ := r.joinTargets(false); len(all) != 0 {
@@ -347,6 +367,7 @@ func TestPool_JoinTargets(t *testing.T) {
 	if all, _ := r.joinTargets(true); len(all) != 1 {
 		t.Errorf("with includeOthers, targets are %v", all)
 	}
+
 	p.SetCluster([]string{"g1", "g2"}, nodes, 1)
 	if len(p.wake) != 0 {
 		t.Error("an unchanged cluster woke the main loop")

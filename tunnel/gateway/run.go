@@ -42,6 +42,7 @@ type runner struct {
 func (r *runner) loop(ctx, workerCtx context.Context) {
 	tick := time.NewTimer(tickInterval)
 	defer tick.Stop()
+
 	done := ctx.Done()
 	lastChange := time.Now()
 	var handoverDeadline <-chan time.Time
@@ -51,6 +52,7 @@ func (r *runner) loop(ctx, workerCtx context.Context) {
 		if done != nil && time.Since(lastChange) > idleAfter {
 			interval = idleTickInterval
 		}
+
 		tick.Reset(interval)
 		select {
 		case <-done:
@@ -64,6 +66,7 @@ func (r *runner) loop(ctx, workerCtx context.Context) {
 			lastChange = time.Now()
 		case <-tick.C:
 		}
+
 		before = r.reconcile(workerCtx, before)
 		if done == nil && r.isHandoverDone() {
 			return
@@ -85,6 +88,7 @@ func (r *runner) reconcile(ctx context.Context, before snapshot) snapshot {
 	for _, slot := range r.table.slotsToTake(now) {
 		r.group.Go(func() { r.take(ctx, slot) })
 	}
+
 	after := snapshot{own: r.table.announce(), holders: r.table.holders(now), members: slices.Sorted(maps.Keys(r.table.members))}
 	changed := before.own.leaving != after.own.leaving || before.own.gateway != after.own.gateway ||
 		!maps.Equal(before.own.claims, after.own.claims)
@@ -92,14 +96,17 @@ func (r *runner) reconcile(ctx context.Context, before snapshot) snapshot {
 		r.table.version++
 	}
 	r.mu.Unlock()
+
 	if changed {
 		signal(r.publish)
 	}
+
 	for slot := range before.own.claims {
 		if _, held := after.own.claims[slot]; !held && !after.own.leaving && slot < len(after.holders) {
 			r.log.Info("lost gateway slot", zap.Int("slot", slot), zap.String("holder", after.holders[slot].Node))
 		}
 	}
+
 	if !slices.Equal(before.holders, after.holders) || !slices.Equal(before.members, after.members) {
 		if r.config.Changed != nil {
 			r.config.Changed()
@@ -122,16 +129,19 @@ func (r *runner) take(ctx context.Context, slot int) {
 	r.mu.Lock()
 	reason := r.table.takeoverReason(slot, time.Now())
 	r.mu.Unlock()
+
 	if r.config.Fence != nil {
 		ctx, stop := context.WithTimeout(ctx, fenceTimeout)
 		epoch, err = r.config.Fence.Take(ctx, slot, r.config.Node)
 		stop()
 	}
+
 	r.mu.Lock()
 	_, held := r.table.own[slot]
 	ok := r.table.finishTake(slot, epoch, err, time.Now())
 	claim := r.table.own[slot]
 	r.mu.Unlock()
+
 	signal(r.wake)
 	switch {
 	case ok && !held:
@@ -150,10 +160,12 @@ func (r *runner) publishLoop(ctx context.Context) {
 			return
 		case <-r.publish:
 		}
+
 		r.mu.Lock()
 		msg := message{kind: msgAnnouncement, from: r.config.Node, announcement: r.table.announce().encode()}
 		names := slices.Collect(maps.Keys(r.table.members))
 		r.mu.Unlock()
+
 		for _, name := range names {
 			r.send(name, msg)
 		}
@@ -169,6 +181,7 @@ func (r *runner) gossipLoop(ctx context.Context) {
 			return
 		case <-r.gossip:
 		}
+
 		for !r.tryGossip(r.list) {
 			select {
 			case <-ctx.Done():
@@ -222,6 +235,7 @@ func (r *runner) memberlistNode(name string) (memberlist.Node, bool) {
 func (r *runner) joinLoop(ctx context.Context) {
 	ticker := time.NewTicker(joinInterval)
 	defer ticker.Stop()
+
 	var lastNonGatewayJoin time.Time
 	for {
 		missing, gateways := r.joinTargets(time.Since(lastNonGatewayJoin) >= nonGatewayJoinInterval)
@@ -233,6 +247,7 @@ func (r *runner) joinLoop(ctx context.Context) {
 				r.log.Debug("join gateway pool", zap.Strings("addresses", missing), zap.Int("joined", n), zap.Error(err))
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -248,6 +263,7 @@ func (r *runner) joinLoop(ctx context.Context) {
 func (r *runner) joinTargets(includeOthers bool) (addresses []string, gatewayCount int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	var gateways, others []netip.Addr
 	for _, n := range r.table.nodes {
 		if _, ok := r.table.members[n.Name]; ok || n.Name == r.config.Node || !n.Addr.IsValid() {
@@ -259,12 +275,15 @@ func (r *runner) joinTargets(includeOthers bool) (addresses []string, gatewayCou
 			others = append(others, n.Addr)
 		}
 	}
+
 	if len(gateways) == 0 && !includeOthers {
 		return nil, 0
 	}
+
 	for _, addrs := range [][]netip.Addr{gateways, others} {
 		rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
 	}
+
 	all := append(gateways, others...)
 	for _, addr := range all[:min(len(all), maxJoinBatch)] {
 		addresses = append(addresses, netip.AddrPortFrom(addr, r.config.Port).String())
@@ -277,10 +296,12 @@ func (r *runner) joinTargets(includeOthers bool) (addresses []string, gatewayCou
 func (r *runner) monitorLoop(ctx context.Context) {
 	next := time.NewTimer(heartbeatInterval)
 	defer next.Stop()
+
 	pings := newKeyedWorkers()
 	tcpProbes := newKeyedWorkers()
 	defer pings.group.Wait()
 	defer tcpProbes.group.Wait()
+
 	began := time.Now()
 	for last := began; ; {
 		select {
@@ -288,12 +309,14 @@ func (r *runner) monitorLoop(ctx context.Context) {
 			return
 		case <-next.C:
 		}
+
 		r.mu.Lock()
 		now := time.Now()
 		pingTargets := r.table.pingTargets(now, now.Sub(last) < heartbeatTimeout)
 		heartbeatTargets := r.table.heartbeatTargets()
 		tcpProbeTargets := r.table.tcpProbeTargets(now)
 		r.mu.Unlock()
+
 		last = now
 		if len(pingTargets) > 0 {
 			next.Reset(pingInterval)
@@ -301,12 +324,15 @@ func (r *runner) monitorLoop(ctx context.Context) {
 			// Align with memberlist's timers, so that an idle agent wakes once for both.
 			next.Reset(heartbeatInterval - time.Since(began)%heartbeatInterval)
 		}
+
 		for _, name := range heartbeatTargets {
 			r.send(name, message{kind: msgHeartbeat, from: r.config.Node})
 		}
+
 		for _, name := range pingTargets {
 			pings.run(name, func() { r.checkMember(name) })
 		}
+
 		for name, addr := range tcpProbeTargets {
 			tcpProbes.run(name, func() { r.tcpProbe(name, addr) })
 		}
@@ -326,9 +352,11 @@ func newKeyedWorkers() *keyedWorkers { return &keyedWorkers{busy: map[string]boo
 func (w *keyedWorkers) run(name string, f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.busy[name] {
 		return
 	}
+
 	w.busy[name] = true
 	w.group.Go(func() {
 		f()
@@ -344,6 +372,7 @@ func (r *runner) checkMember(name string) {
 	if !conclusive {
 		return
 	}
+
 	r.mu.Lock()
 	indirect := r.table.recordPing(name, answered, time.Now())
 	var others []string
@@ -351,14 +380,17 @@ func (r *runner) checkMember(name string) {
 		// Include the member itself: if its node is merely busy, a late reply still proves that it is alive.
 		others = append(r.table.responsiveMembers(name, indirectPingFanout), name)
 	}
+
 	lost := false
 	if m, ok := r.table.members[name]; ok {
 		lost = m.lost
 	}
 	r.mu.Unlock()
+
 	for _, other := range others {
 		r.send(other, message{kind: msgPingRequest, from: r.config.Node, target: name})
 	}
+
 	if lost {
 		signal(r.wake)
 	}

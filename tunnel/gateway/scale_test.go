@@ -66,6 +66,7 @@ func BenchmarkPool_ThirtyNodes(b *testing.B) {
 		failover += n.failOver()
 		n.stopAll()
 	}
+
 	runs := float64(b.N)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(converge.Milliseconds())/runs, "converge-ms")

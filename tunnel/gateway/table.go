@@ -132,11 +132,13 @@ func (t *slotTable) recordAnnouncement(name string, a announcement, now time.Tim
 	if !ok || (a.session == m.announced.session && a.version < m.announced.version) {
 		return
 	}
+
 	m.announced = a
 	t.backoff.recordAnnouncement(name, a.session, now)
 	if m.misses == 0 { // otherwise the member is still silent and the announcement came by gossip
 		delete(t.backoff.slow, name)
 	}
+
 	for slot, epoch := range a.claims {
 		t.observe(slot, Holder{Node: name, Epoch: epoch}, now)
 	}
@@ -147,6 +149,7 @@ func (t *slotTable) observe(slot int, h Holder, now time.Time) {
 	if slot < 0 || slot >= MaxSlots || !h.supersedes(t.latest[slot]) {
 		return
 	}
+
 	t.latest[slot] = h
 	t.observedAt[slot] = now
 	if _, held := t.own[slot]; held && h.Node != t.self {
@@ -190,6 +193,7 @@ func (t *slotTable) candidates(now time.Time) []candidate {
 	if t.isGateway(t.self) && !t.leaving {
 		present = append(present, candidate{t.self, now.Sub(t.start) >= stableAfter})
 	}
+
 	for name, m := range t.members {
 		notReady := m.announced.session != 0 && !m.announced.gateway && len(m.announced.claims) == 0 // for example, it has no keys
 		if t.isGateway(name) && !notReady && !m.announced.leaving && !m.lost {
@@ -209,9 +213,11 @@ func (t *slotTable) slotsToTake(now time.Time) []int {
 			m.demotedAt = now
 		}
 	}
+
 	if t.leaving || !t.isGateway(t.self) {
 		return nil
 	}
+
 	var slots []int
 	for slot, to := range assign(t.assignmentInput(now)) {
 		_, busy := t.pending[slot]
@@ -219,11 +225,13 @@ func (t *slotTable) slotsToTake(now time.Time) []int {
 			slots = append(slots, slot)
 		}
 	}
+
 	for slot, c := range t.own {
 		if _, busy := t.pending[slot]; !busy && !c.fenced && !now.Before(c.refenceAt) {
 			slots = append(slots, slot)
 		}
 	}
+
 	slices.Sort(slots)
 	for _, slot := range slots {
 		t.pending[slot] = t.latest[slot]
@@ -239,6 +247,7 @@ func (t *slotTable) assignmentInput(now time.Time) ([]candidate, []string) {
 	for n, c := range present {
 		names[n] = c.name
 	}
+
 	waiting := now.Sub(t.start) < startupGracePeriod &&
 		slices.ContainsFunc(t.gateways, func(g string) bool { return g != t.self && !(t.seen[g] && t.synced) })
 	const reserved = "\x00" // not a valid node name
@@ -253,6 +262,7 @@ func (t *slotTable) assignmentInput(now time.Time) ([]candidate, []string) {
 			holders[slot] = ""
 		}
 	}
+
 	return present, holders
 }
 
@@ -277,6 +287,7 @@ func (t *slotTable) takeoverReason(slot int, now time.Time) string {
 	case isDead:
 		return fmt.Sprintf("gateway %s has been unreachable for %s", holder, now.Sub(dead.silentSince).Round(10*time.Millisecond))
 	}
+
 	return "gateway " + holder + " is not a member"
 }
 
@@ -343,6 +354,7 @@ func (t *slotTable) finishTake(slot int, epoch uint64, err error, now time.Time)
 	default:
 		t.notBefore[slot] = now.Add(2 * fenceRetryDelay)
 	}
+
 	if held {
 		current.refenceAt = now.Add(refenceInterval)
 		t.own[slot] = current

@@ -41,10 +41,12 @@ func TestAssign(t *testing.T) {
 			for _, c := range strings.Fields(row.candidates) {
 				candidates = append(candidates, candidate{strings.TrimSuffix(c, "!"), !strings.HasSuffix(c, "!")})
 			}
+
 			holders := strings.Fields(strings.ReplaceAll(row.holders, "-", "_"))
 			for n, h := range holders {
 				holders[n] = strings.Trim(h, "_")
 			}
+
 			moves := assign(candidates, holders)
 			got := make([]string, len(holders))
 			for slot := range got {
@@ -53,6 +55,7 @@ func TestAssign(t *testing.T) {
 					got[slot] = to
 				}
 			}
+
 			if diff := cmp.Diff(row.want, strings.Join(got, " ")); diff != "" {
 				t.Errorf("assign (-want +got):\n%s", diff)
 			}
@@ -111,6 +114,7 @@ func TestTable_HigherEpochSupersedesClaim(t *testing.T) {
 			if !tab.finishTake(0, 7, nil, now) {
 				t.Fatal("not taken")
 			}
+
 			tab.recordAnnouncement(row.node, announcement{session: 2, version: 1, claims: claims(row.epoch)}, now)
 			if _, ok := tab.own[0]; ok != row.want {
 				t.Errorf("held: %v, want %v", ok, row.want)
@@ -144,6 +148,7 @@ func TestTable_TakesFreeSlot(t *testing.T) {
 	if due := tab.slotsToTake(now); due != nil {
 		t.Fatalf("due %v although all slots are held", due)
 	}
+
 	tab.leave("c", now)
 	tab.backoff.slow["c"] = false // the TCP probe failed
 	if h := tab.holders(now)[1]; h.Node != "c" {
@@ -193,6 +198,7 @@ func TestTable_Fence(t *testing.T) {
 			if row.raced > 0 {
 				tab.recordAnnouncement("b", announcement{session: 2, version: 1, claims: claims(row.raced)}, now)
 			}
+
 			if ok := tab.finishTake(0, row.epoch, row.err, now); ok != (row.want > 0) || tab.own[0].epoch != row.want {
 				t.Errorf("taken %v, own %+v, want epoch %d", ok, tab.own, row.want)
 			}
@@ -215,6 +221,7 @@ func TestTable_UnfencedClaimIsFencedLater(t *testing.T) {
 	if due := tab.slotsToTake(now.Add(time.Second)); due != nil {
 		t.Errorf("due %v at once", due)
 	}
+
 	now = now.Add(refenceInterval)
 	if due := tab.slotsToTake(now); len(due) != 1 {
 		t.Fatal("the fence is not retried")
@@ -230,16 +237,19 @@ func TestTable_StartupGracePeriod(t *testing.T) {
 	if due := tab.slotsToTake(start); due != nil {
 		t.Errorf("due %v before the cluster is known", due)
 	}
+
 	tab.clusterKnown = true
 	tab.gateways = []string{"a", "b"}
 	tab.slots = 2
 	if due := tab.slotsToTake(start.Add(startupGracePeriod - 1)); due != nil {
 		t.Errorf("due %v before the other gateways had time to join", due)
 	}
+
 	tab.join("b", member{joinedAt: start})
 	if due := tab.slotsToTake(start.Add(startupGracePeriod - 1)); due != nil {
 		t.Errorf("due %v before the other gateway sent its state", due)
 	}
+
 	delete(tab.members, "b")
 	delete(tab.seen, "b")
 	tab.observe(1, Holder{Node: "b", Epoch: 4}, start) // learned from a third node
@@ -276,6 +286,7 @@ func TestTable_DropBacksOff(t *testing.T) {
 		if due := tab.slotsToTake(now.Add(wait - 1)); due != nil {
 			t.Errorf("due %v too soon", due)
 		}
+
 		now = now.Add(wait)
 		if due := tab.slotsToTake(now); len(due) != 1 {
 			t.Error("not due after the wait")
@@ -289,16 +300,19 @@ func TestTable_ReleasesStaleSlots(t *testing.T) {
 		tab.pending[slot] = Holder{}
 		tab.finishTake(slot, 7, nil, now)
 	}
+
 	tab.slots = 1
 	tab.slotsToTake(now)
 	if diff := cmp.Diff(claims(7), tab.announce().claims); diff != "" {
 		t.Errorf("with one slot (-want +got):\n%s", diff)
 	}
+
 	tab.gateways = []string{"b", "c"}
 	tab.slotsToTake(now)
 	if len(tab.own) != 1 {
 		t.Error("released the slot before others could take over")
 	}
+
 	tab.slotsToTake(now.Add(demotionGracePeriod))
 	if len(tab.own) != 0 {
 		t.Error("keeps a slot although it is no longer a gateway")
@@ -324,6 +338,7 @@ func TestTable_WaitsForADemotedHolder(t *testing.T) {
 			if due := tab.slotsToTake(now); len(due) > 0 {
 				t.Fatalf("%s: takes the slot at once", name)
 			}
+
 			row.change(tab.members["b"])
 			if due := tab.slotsToTake(now.Add(row.after)); len(due) != row.want {
 				t.Errorf("%s: takes the slots %v", name, due)
@@ -338,27 +353,32 @@ func TestTable_LostOnlyIfUnreachableIndirectly(t *testing.T) {
 	if diff := cmp.Diff([]string{"b"}, tab.monitored()); diff != "" {
 		t.Errorf("monitored (-want +got):\n%s", diff)
 	}
+
 	requests := 0
 	for range lostThreshold {
 		if tab.recordPing("b", false, now) {
 			requests++
 		}
 	}
+
 	if requests != lostThreshold-indirectPingThreshold+1 || !tab.members["b"].lost || tab.responsiveMembers("b", 3)[0] != "c" {
 		t.Errorf("%d indirect ping requests, %+v", requests, tab.members["b"])
 	}
 	if len(tab.slotsToTake(now)) != 1 && tab.pending[0].Node == "" {
 		t.Error("the slot is not taken")
 	}
+
 	tab.recordIndirectAck("b", now)
 	tab.recordPing("b", false, now.Add(indirectAckTTL-1))
 	if tab.members["b"].lost {
 		t.Error("lost although another member reaches it")
 	}
+
 	tab.recordPing("b", false, now.Add(indirectAckTTL))
 	if !tab.members["b"].lost {
 		t.Error("not lost")
 	}
+
 	tab.recordPing("b", true, now)
 	if tab.members["b"].lost {
 		t.Error("lost though it answers")
@@ -372,19 +392,23 @@ func TestTable_Heartbeats(t *testing.T) {
 	for _, name := range []string{"b", "c"} {
 		tab.recordAnnouncement(name, announcement{session: 2, version: 1, gateway: true, claims: claims(3)}, now)
 	}
+
 	tab.recordHeartbeat("b", now)
 	if diff := cmp.Diff([]string{"c"}, tab.pingTargets(now.Add(heartbeatInterval), true)); diff != "" || tab.members["c"].misses != 0 {
 		t.Errorf("pings (-want +got):\n%s", diff)
 	}
+
 	end := now.Add(heartbeatTimeout)
 	for _, late := range []bool{true, false} {
 		if got := tab.pingTargets(end, !late); !slices.Contains(got, "b") || (tab.members["b"].misses == 0) != late {
 			t.Errorf("pings %v, %d misses, late: %t", got, tab.members["b"].misses, late)
 		}
 	}
+
 	for range lostThreshold - 1 {
 		tab.recordPing("b", false, end.Add(indirectAckTTL))
 	}
+
 	if !tab.members["b"].lost {
 		t.Error("not lost")
 	}
@@ -394,6 +418,7 @@ func TestTable_Heartbeats(t *testing.T) {
 	if len(tab.heartbeatTargets()) != 0 {
 		t.Error("a node without slots sends heartbeats")
 	}
+
 	tab.claim(0, ownClaim{epoch: 9}, now)
 	tab.gateways = []string{"a", "b"}
 	if diff := cmp.Diff([]string{"b"}, tab.heartbeatTargets()); diff != "" {
@@ -406,6 +431,7 @@ func TestAnnouncement_RoundTrip(t *testing.T) {
 	for slot := range MaxSlots {
 		want.claims[slot] = 1<<63 + uint64(slot)
 	}
+
 	b := want.encode()
 	got, err := decodeAnnouncement(b)
 	if err != nil || got.session != want.session || got.version != want.version || !got.gateway || !got.leaving ||

@@ -21,16 +21,19 @@ func (t *slotTable) tcpProbeTargets(now time.Time) map[string]netip.AddrPort {
 	if !t.isGateway(t.self) {
 		return out
 	}
+
 	for _, name := range t.monitored() {
 		if m := t.members[name]; m.misses > 0 {
 			out[name] = netip.AddrPortFrom(m.addr, m.port)
 		}
 	}
+
 	for name, dead := range t.backoff.dead {
 		if now.Sub(dead.silentSince) < maxFailoverBackoff {
 			out[name] = dead.addr
 		}
 	}
+
 	for name := range out {
 		if _, probed := t.backoff.slow[name]; !probed {
 			t.backoff.slow[name] = true
@@ -62,14 +65,17 @@ func canConnect(target netip.AddrPort) bool {
 		family = unix.AF_INET
 		to = &unix.SockaddrInet4{Addr: addr.As4(), Port: int(target.Port())}
 	}
+
 	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return false
 	}
 	defer unix.Close(fd)
+
 	if err := unix.Connect(fd, to); !errors.Is(err, unix.EINPROGRESS) {
 		return err == nil
 	}
+
 	for deadline := time.Now().Add(tcpProbeTimeout); ; {
 		socket := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}
 		ready, err := unix.Poll(socket, int(max(time.Until(deadline), 0).Milliseconds()))
@@ -79,6 +85,7 @@ func canConnect(target netip.AddrPort) bool {
 		if err != nil || ready == 0 {
 			return false
 		}
+
 		errno, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR)
 		return err == nil && errno == 0
 	}

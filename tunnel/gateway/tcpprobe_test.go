@@ -25,14 +25,17 @@ func TestCanConnect(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer syscall.Close(fd)
+
 	loopback := [4]byte{127, 0, 0, 1}
 	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: loopback}); err != nil {
 		t.Fatal(err)
 	}
+
 	bound, err := syscall.Getsockname(fd)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	addr := netip.AddrPortFrom(netip.AddrFrom4(loopback), uint16(bound.(*syscall.SockaddrInet4).Port))
 	if canConnect(addr) {
 		t.Error("connected to a closed port")
@@ -43,6 +46,7 @@ func TestCanConnect(t *testing.T) {
 	if !canConnect(addr) {
 		t.Error("cannot connect to a listener that does not call accept")
 	}
+
 	began := time.Now()
 	open := canConnect(addr) // the backlog is full, so the kernel drops the SYN
 	if took := time.Since(began); open || took < tcpProbeTimeout/2 {
@@ -69,16 +73,19 @@ func TestCanConnect_StalledCaller(t *testing.T) {
 		probeUntilEOF(netip.MustParseAddrPort(addr))
 		return
 	}
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	go func() {
 		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
 			_ = conn.Close()
 		}
 	}()
+
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), probeAddrEnv+"="+listener.Addr().String())
 	in, _ := child.StdinPipe()
@@ -86,6 +93,7 @@ func TestCanConnect_StalledCaller(t *testing.T) {
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	lines := bufio.NewScanner(out)
 	lines.Scan() // wait for the child to start
 	for range 10 {
@@ -94,6 +102,7 @@ func TestCanConnect_StalledCaller(t *testing.T) {
 		_ = child.Process.Signal(syscall.SIGCONT)
 		<-time.After(5 * time.Millisecond)
 	}
+
 	_ = in.Close()
 	lines.Scan()
 	var all, missed int
@@ -125,6 +134,7 @@ func probeUntilEOF(addr netip.AddrPort) {
 			}
 		})
 	}
+
 	fmt.Println("probing")
 	_, _ = io.Copy(io.Discard, os.Stdin)
 	done.Store(true)

@@ -39,10 +39,12 @@ func newTransport(addr netip.AddrPort) (*transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for members: %w", err)
 	}
+
 	packets, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(addr))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen for members: %w", err), streams.Close())
 	}
+
 	_ = packets.SetReadBuffer(receiveBuffer) // best effort: the kernel caps the size
 	t := &transport{
 		packets: packets, streams: streams, closed: make(chan struct{}),
@@ -54,6 +56,7 @@ func newTransport(addr netip.AddrPort) (*transport, error) {
 		t.group.Wait()
 		return err
 	})
+
 	t.group.Go(t.receive)
 	t.group.Go(t.accept)
 	return t, nil
@@ -72,6 +75,7 @@ func (t *transport) receive() {
 		if buffer[0] != encryptionVersion {
 			continue
 		}
+
 		p := &memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}
 		select {
 		case t.incoming <- p:
@@ -95,6 +99,7 @@ func (t *transport) accept() {
 				return
 			}
 		}
+
 		select {
 		case t.accepted <- &stream{Conn: conn, buffered: &t.buffered}:
 		case <-t.closed:

@@ -22,17 +22,21 @@ func TestTransport_CorruptVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+
 		_ = conn.SetDeadline(time.Now().Add(time.Minute))
 		if _, err := conn.Write(request); err != nil {
 			t.Fatal(err)
 		}
+
 		response, _ := io.ReadAll(conn) // a reset also ends it
 		return response
 	}
+
 	encrypted := exchange([]byte{0}) // the response is an encrypted error
 	if len(encrypted) <= streamVersionOffset || encrypted[streamVersionOffset] != encryptionVersion {
 		t.Fatalf("memberlist's stream format has changed: % x", encrypted)
 	}
+
 	encrypted[streamVersionOffset] = 0
 	exchange(encrypted)
 	if len(exchange([]byte{0})) == 0 {
@@ -46,11 +50,13 @@ func TestTransport_DropsPacketsOfOtherVersions(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = tr.Shutdown() }()
+
 	for _, version := range []byte{0, encryptionVersion} {
 		if _, err := tr.WriteTo([]byte{version}, tr.packets.LocalAddr().String()); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	select {
 	case p := <-tr.PacketCh():
 		if p.Buf[0] != encryptionVersion {
@@ -84,6 +90,7 @@ func TestStream_SharesOneBudget(t *testing.T) {
 	if _, err := io.CopyN(io.Discard, second, 100); !errors.Is(err, errBufferLimit) {
 		t.Errorf("read beyond the budget: got %v, want the buffer limit error", err)
 	}
+
 	_ = first.Close()
 	_ = first.Close()
 	_ = second.Close()

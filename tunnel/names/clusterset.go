@@ -44,10 +44,12 @@ func (c ClusterSet) parse(qname, domain string) (importQuery, bool) {
 	if c.Domain == "" || head <= 0 || !strings.EqualFold(qname[head:], zone) || strings.Contains(qname, `\`) {
 		return importQuery{}, false
 	}
+
 	labels := strings.Split(qname[:head], ".")
 	if len(labels) < 2 {
 		return importQuery{}, false
 	}
+
 	prefix := labels[:len(labels)-2]
 	name := labels[len(labels)-2]
 	namespace := labels[len(labels)-1]
@@ -56,9 +58,11 @@ func (c ClusterSet) parse(qname, domain string) (importQuery, bool) {
 		derivedService: c.Service(strings.ToLower(name)) + "." + namespace + ".svc." + dns.CanonicalName(domain),
 		pod:            c.Pod,
 	}
+
 	if len(prefix) == 2 && !strings.HasPrefix(prefix[0], "_") {
 		prefix = []string{c.Host(strings.ToLower(prefix[0]), strings.ToLower(prefix[1]))}
 	}
+
 	i.upstreamName = strings.Join(append(prefix, i.derivedService), ".")
 	return i, true
 }
@@ -80,6 +84,7 @@ func (i importQuery) restoreName(name string) string {
 	if !hasSuffix || splitsLabel {
 		return name
 	}
+
 	if head > 0 && i.pod != nil {
 		pod := i.pod(strings.ToLower(name[:head-1]))
 		if _, valid := dns.IsDomainName(pod + "." + i.service); pod != "" && valid {
@@ -95,6 +100,7 @@ func (c ClusterSet) hideDerived(m *dns.Msg, domain string) {
 	if c.Derived == nil || len(m.Answer) == 0 {
 		return
 	}
+
 	m.Answer = slices.DeleteFunc(m.Answer, func(rr dns.RR) bool {
 		ptr, ok := rr.(*dns.PTR)
 		if !ok {

@@ -53,10 +53,12 @@ func TestClusterSet(t *testing.T) {
 			if !ok {
 				return
 			}
+
 			r := i.newRewrite(zonesOf("cluster.local"), tenant, row.qname)
 			if r.upstreamName != row.upstreamName {
 				t.Errorf("forwarded as %s, want %s", r.upstreamName, row.upstreamName)
 			}
+
 			m := &dns.Msg{Answer: records(t, []string{row.answer})}
 			r.restoreResponse(m)
 			if diff := cmp.Diff(recordStrings(records(t, []string{row.want})), recordStrings(m.Answer)); diff != "" {
@@ -75,6 +77,7 @@ func TestServer_ClusterSet(t *testing.T) {
 	})
 	s, pods, servers := startServerWithSetPort(t)
 	s.Set(tenantTable(u, "app-1"))
+
 	for name, row := range map[string]struct {
 		addr  netip.AddrPort
 		qname string
@@ -119,6 +122,7 @@ func TestServer_HidesInternalNames(t *testing.T) {
 		},
 		"9.0.96.10.in-addr.arpa.": {"9.0.96.10.in-addr.arpa. 5 IN PTR " + derived},
 	})
+
 	s, addr := startServer(t)
 	s.Set(tenantTable(u, "app-1"))
 	for name, row := range map[string]struct {

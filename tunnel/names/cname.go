@@ -30,10 +30,12 @@ func (s *Server) resolve(ctx context.Context, upstream []netip.AddrPort, r rewri
 		if atHome {
 			servers = []netip.AddrPort{r.names.home}
 		}
+
 		resp, err := queryUpstream(ctx, servers, forwarded, tcp)
 		if err != nil {
 			return nil, err
 		}
+
 		resp = s.withExternalName(ctx, upstream, r, resp, tcp)
 		cname := s.cnameToFollow(r, resp, query.Question[0].Qtype)
 		if cname == nil || atHome { // home has followed the chain
@@ -41,6 +43,7 @@ func (s *Server) resolve(ctx context.Context, upstream []netip.AddrPort, r rewri
 			resp.Answer = append(cnames, resp.Answer...)
 			return resp, nil
 		}
+
 		cname.Hdr.Name = r.clientName
 		cnames = append(cnames, cname)
 		next, ok := s.translate(r.names, cname.Target)
@@ -51,6 +54,7 @@ func (s *Server) resolve(ctx context.Context, upstream []netip.AddrPort, r rewri
 		}
 		r = next
 	}
+
 	return nil, errCNAMEChain
 }
 
@@ -60,6 +64,7 @@ func (s *Server) cnameToFollow(r rewrite, m *dns.Msg, qtype uint16) *dns.CNAME {
 	if r.names == nil || qtype == dns.TypeCNAME || qtype == dns.TypeANY {
 		return nil
 	}
+
 	for _, rr := range m.Answer {
 		c, ok := rr.(*dns.CNAME)
 		if !ok || !strings.EqualFold(c.Hdr.Name, r.upstreamName) {
@@ -71,5 +76,6 @@ func (s *Server) cnameToFollow(r rewrite, m *dns.Msg, qtype uint16) *dns.CNAME {
 		}
 		return nil
 	}
+
 	return nil
 }

@@ -77,6 +77,7 @@ func deliver(t *testing.T, s *Server, message []byte, tcp, setPort bool) []byte 
 	if setPort {
 		pods, servers = servers, pods
 	}
+
 	_ = s.serve(t.Context(), pods, servers, sockets{}) // ends with the failure of the socket
 	if tcp && len(conn.out) > 0 {
 		return conn.out[2:]
@@ -126,11 +127,13 @@ func FuzzServer(f *testing.F) {
 		}
 		seeds = append(seeds, packed)
 	}
+
 	for _, seed := range seeds {
 		for mode := range 4 {
 			f.Add(seed, mode&1 != 0, mode&2 != 0)
 		}
 	}
+
 	table := tenantTable(newUpstream(f, testZone()), "app-1")
 	f.Fuzz(func(t *testing.T, message []byte, tcp, setPort bool) {
 		message = message[:min(len(message), dns.MaxMsgSize)]

@@ -42,9 +42,11 @@ func listen(ctx context.Context, addrs []netip.Addr, port uint16) (sockets, erro
 				continue
 			}
 		}
+
 		out.close()
 		return sockets{}, fmt.Errorf("listen for DNS on %s: %w (check whether another DNS server on this node listens on all addresses)", addr, err)
 	}
+
 	return out, nil
 }
 

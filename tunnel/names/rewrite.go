@@ -25,6 +25,7 @@ func (z zones) replaceNamespace(name string, mapping map[string]string) (string,
 		if head <= 0 || !strings.EqualFold(name[head:], zone) || isEscaped(name, head) {
 			continue
 		}
+
 		start := strings.LastIndexByte(name[:head], '.')
 		if start > 0 && isEscaped(name, start) {
 			return name, false // a namespace cannot contain a dot
@@ -34,6 +35,7 @@ func (z zones) replaceNamespace(name string, mapping map[string]string) (string,
 		}
 		return name, false
 	}
+
 	return name, false
 }
 
@@ -81,6 +83,7 @@ func (r rewrite) restoreResponse(m *dns.Msg) {
 	if r.names == nil {
 		return
 	}
+
 	for _, section := range [][]dns.RR{m.Answer, m.Ns, m.Extra} {
 		for _, rr := range section {
 			header := rr.Header()
@@ -112,5 +115,6 @@ func targetOf(rr dns.RR) *string {
 	case *dns.HTTPS:
 		return &rr.Target
 	}
+
 	return nil
 }

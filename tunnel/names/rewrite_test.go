@@ -43,6 +43,7 @@ func TestRewrite(t *testing.T) {
 			if row.upstreamName == "" {
 				row.upstreamName = row.qname
 			}
+
 			r := newRewrite(zonesOf("cluster.local"), names, row.qname)
 			if r.upstreamName != row.upstreamName {
 				t.Errorf("%s is forwarded as %s, want %s", row.qname, r.upstreamName, row.upstreamName)

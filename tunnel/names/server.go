@@ -99,11 +99,13 @@ func (s *Server) Run(ctx context.Context, addrs []netip.Addr) error {
 	if err != nil {
 		return err
 	}
+
 	servers, err := listen(ctx, addrs, SetPort)
 	if err != nil {
 		// pods are still served
 		s.log.Warn("cannot serve cluster set queries from the cluster's DNS servers on this node", zap.Error(err))
 	}
+
 	peers, err := listen(ctx, addrs, PeerPort)
 	if err != nil {
 		s.log.Warn("cannot serve DNS zones to peers on this node", zap.Error(err))
@@ -115,6 +117,7 @@ func (s *Server) Run(ctx context.Context, addrs []netip.Addr) error {
 func (s *Server) serve(ctx context.Context, pods, servers, peers sockets) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	group, ctx := errgroup.WithContext(ctx)
 	start := func(server *dns.Server, respond queryHandler, tcp bool) {
 		server.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, m *dns.Msg) { s.handle(ctx, w, m, respond, tcp) })
@@ -125,12 +128,14 @@ func (s *Server) serve(ctx context.Context, pods, servers, peers sockets) error 
 			defer close(done)
 			return server.ActivateAndServe()
 		})
+
 		group.Go(func() error {
 			select {
 			case <-done: // the server failed or could not start
 				return nil
 			case <-started:
 			}
+
 			select {
 			case <-done:
 			case <-ctx.Done():
@@ -139,6 +144,7 @@ func (s *Server) serve(ctx context.Context, pods, servers, peers sockets) error 
 			return nil
 		})
 	}
+
 	for _, port := range []struct {
 		sockets
 		respond queryHandler
@@ -150,6 +156,7 @@ func (s *Server) serve(ctx context.Context, pods, servers, peers sockets) error 
 			start(&dns.Server{Listener: limitedListener{l, s.connLimiter}}, port.respond, true)
 		}
 	}
+
 	if err := group.Wait(); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("serve DNS: %w", err)
 	}
@@ -168,6 +175,7 @@ func (s *Server) handle(ctx context.Context, w dns.ResponseWriter, query *dns.Ms
 		_ = w.WriteMsg((&dns.Msg{}).SetRcodeFormatError(query)) // a malformed query is not worth a log line
 		return
 	}
+
 	if !s.queryLimiter.tryAcquire(from) {
 		s.refused.Add(1)
 		if tcp {
@@ -176,8 +184,10 @@ func (s *Server) handle(ctx context.Context, w dns.ResponseWriter, query *dns.Ms
 		return
 	}
 	defer s.queryLimiter.release(from)
+
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	resp := respond(ctx, from, query, tcp)
 	truncate(query, resp, tcp)
 	if err := w.WriteMsg(resp); err != nil {
@@ -227,12 +237,14 @@ func (s *Server) forward(ctx context.Context, upstream []netip.AddrPort, names *
 	if _, ok := dns.IsDomainName(r.upstreamName); !ok { // the local name is too long to exist
 		return (&dns.Msg{}).SetRcode(query, dns.RcodeNameError)
 	}
+
 	resp, err := s.resolve(ctx, upstream, r, query, tcp)
 	if err != nil {
 		s.failed.Add(1)
 		s.log.Debug("cluster DNS query failed", zap.String("question", r.upstreamName), zap.Error(err))
 		return (&dns.Msg{}).SetRcode(query, dns.RcodeServerFailure)
 	}
+
 	s.set.hideDerived(resp, s.domain)
 	resp.Id = query.Id
 	resp.Question = slices.Clone(query.Question)
@@ -268,12 +280,14 @@ func truncate(query, resp *dns.Msg, tcp bool) {
 func (s *Server) lookupClient(ctx context.Context, from netip.Addr) (Table, *Names) {
 	ctx, cancel := context.WithTimeout(ctx, newPodTimeout)
 	defer cancel()
+
 	for {
 		s.mu.Lock()
 		table := s.table
 		replaced := s.replaced
 		until := s.unknownClients[from]
 		s.mu.Unlock()
+
 		if table != nil {
 			names, known := table.Askers[from]
 			isPod := slices.ContainsFunc(table.Pods, func(p netip.Prefix) bool { return p.Contains(from) })
@@ -281,6 +295,7 @@ func (s *Server) lookupClient(ctx context.Context, from netip.Addr) (Table, *Nam
 				return *table, names
 			}
 		}
+
 		select {
 		case <-replaced:
 		case <-ctx.Done():

@@ -37,17 +37,20 @@ func (u *fakeUpstream) ServeDNS(w dns.ResponseWriter, m *dns.Msg) {
 	if hold := u.hold.Load(); hold != nil {
 		<-*hold
 	}
+
 	resp := (&dns.Msg{}).SetReply(m)
 	size := dns.MinMsgSize
 	if opt := m.IsEdns0(); opt != nil {
 		size = int(opt.UDPSize())
 		resp.SetEdns0(1232, opt.Do())
 	}
+
 	name := m.Question[0].Name
 	lines, ok := u.zone[strings.ToLower(name)]
 	if !ok {
 		resp.Rcode = dns.RcodeNameError
 	}
+
 	for _, line := range lines {
 		rr, _ := dns.NewRR(line)
 		if strings.EqualFold(rr.Header().Name, name) {
@@ -58,6 +61,7 @@ func (u *fakeUpstream) ServeDNS(w dns.ResponseWriter, m *dns.Msg) {
 		}
 		resp.Answer = append(resp.Answer, rr)
 	}
+
 	if udp {
 		resp.Truncate(size)
 	}
@@ -73,13 +77,16 @@ func listenLoopback(t testing.TB) (net.PacketConn, net.Listener, netip.AddrPort)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p, err := net.ListenPacket("udp", l.Addr().String())
 		if err == nil {
 			return p, l, l.Addr().(*net.TCPAddr).AddrPort()
 		}
+
 		lastErr = err
 		_ = l.Close()
 	}
+
 	t.Fatal(lastErr)
 	return nil, nil, netip.AddrPort{}
 }
@@ -91,6 +98,7 @@ func newUpstream(t testing.TB, zone map[string][]string) *fakeUpstream {
 	u.addr = addr
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait) // runs last
+
 	for _, s := range []*dns.Server{{PacketConn: p, Handler: u}, {Listener: l, Handler: u}} {
 		started := make(chan struct{})
 		s.NotifyStartedFunc = func() { close(started) }
@@ -153,6 +161,7 @@ func testZone() map[string][]string {
 	for i := range 60 {
 		many = append(many, fmt.Sprintf("many.app-1.svc.cluster.local. 5 IN A 10.1.1.%d", i))
 	}
+
 	return map[string][]string{
 		"svc.app-1.svc.cluster.local.":  {"svc.app-1.svc.cluster.local. 5 IN A 10.2.0.1", "svc.app-1.svc.cluster.local. 5 IN AAAA fd00::1"},
 		"svc.app-2.svc.cluster.local.":  {"svc.app-2.svc.cluster.local. 5 IN A 10.2.0.2"},
@@ -215,6 +224,7 @@ func TestServer_Renames(t *testing.T) {
 			})
 		}
 	}
+
 	if stats := s.Stats(); stats.Renamed == 0 || stats.Failed != 2 || stats.Refused != 0 {
 		t.Errorf("stats %+v", stats)
 	}
@@ -226,6 +236,7 @@ func TestServer_Truncates(t *testing.T) {
 	s, addr := startServer(t)
 	s.Set(tenantTable(u, "app-1"))
 	const name = "many.app.svc.cluster.local."
+
 	short := exchange(t, "udp", addr, newQuery(name, dns.TypeA))
 	if !short.Truncated || len(short.Answer) >= 60 || short.IsEdns0() != nil {
 		t.Errorf("truncated %v with %d answers, options %v", short.Truncated, len(short.Answer), short.IsEdns0())
@@ -233,12 +244,14 @@ func TestServer_Truncates(t *testing.T) {
 	if whole := exchange(t, "tcp", addr, newQuery(name, dns.TypeA)); whole.Truncated || len(whole.Answer) != 60 {
 		t.Errorf("over TCP: truncated %v with %d answers", whole.Truncated, len(whole.Answer))
 	}
+
 	large := newQuery(name, dns.TypeA)
 	large.SetEdns0(4096, true)
 	got := exchange(t, "udp", addr, large)
 	if opt := got.IsEdns0(); got.Truncated || len(got.Answer) != 60 || opt == nil || opt.UDPSize() != 1232 || !opt.Do() {
 		t.Errorf("with 4096 bytes: truncated %v with %d answers, options %v", got.Truncated, len(got.Answer), opt)
 	}
+
 	for _, rr := range got.Answer {
 		if rr.Header().Name != name {
 			t.Fatalf("unexpected record for %s", rr.Header().Name)
@@ -255,6 +268,7 @@ func TestServer_DoesNotRewriteForOtherClients(t *testing.T) {
 	if diff := cmp.Diff([]string{"svc.app.svc.cluster.local.\t5\tIN\tA\t10.2.0.99"}, recordStrings(got.Answer)); diff != "" {
 		t.Error(diff)
 	}
+
 	got = exchange(t, "udp", addr, newQuery("1.0.2.10.in-addr.arpa.", dns.TypePTR))
 	if diff := cmp.Diff([]string{"1.0.2.10.in-addr.arpa.\t5\tIN\tPTR\tsvc.app-1.svc.cluster.local."},
 		recordStrings(got.Answer)); diff != "" {
@@ -270,6 +284,7 @@ func TestServer_WaitsForANewPod(t *testing.T) {
 		known := tenantTable(&fakeUpstream{}, "app-1")
 		unknown := known
 		unknown.Askers = nil
+
 		expect := func(what string, want *Names, wait time.Duration) {
 			t.Helper()
 			began := time.Now()
@@ -277,6 +292,7 @@ func TestServer_WaitsForANewPod(t *testing.T) {
 				t.Errorf("%s: names %v after %s, want %v after %s", what, got, time.Since(began), want, wait)
 			}
 		}
+
 		time.AfterFunc(newPodTimeout/3, func() { s.Set(unknown) })
 		time.AfterFunc(newPodTimeout/2, func() { s.Set(known) })
 		expect("a new pod", known.Askers[loopback], newPodTimeout/2)
@@ -295,6 +311,7 @@ func TestServer_Retries(t *testing.T) {
 	if got := exchange(t, "udp", addr, newQuery("svc.app.svc.cluster.local.", dns.TypeA)); len(got.Answer) != 1 {
 		t.Errorf("answered %v", got)
 	}
+
 	dead := tenantTable(u, "app-1")
 	p, l, closedPort := listenLoopback(t)
 	_ = p.Close()
@@ -304,6 +321,7 @@ func TestServer_Retries(t *testing.T) {
 	if got := exchange(t, "udp", addr, newQuery("svc.app.svc.cluster.local.", dns.TypeA)); got.Rcode != dns.RcodeServerFailure {
 		t.Errorf("answered %v", got)
 	}
+
 	dead.Upstream = append(dead.Upstream, u.addr)
 	s.Set(dead)
 	if got := exchange(t, "tcp", addr, newQuery("svc.app.svc.cluster.local.", dns.TypeA)); len(got.Answer) != 1 {
@@ -318,23 +336,28 @@ func TestServer_LimitsQueriesPerSource(t *testing.T) {
 	u.hold.Store(&hold)
 	s, addr := startServer(t)
 	s.Set(tenantTable(u, "app-1"))
+
 	conn, err := net.Dial("udp", addr.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	packet, err := newQuery("svc.app.svc.cluster.local.", dns.TypeA).Pack()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for s.Stats().Refused == 0 {
 		if _, err := conn.Write(packet); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	s.queryLimiter.mu.Lock()
 	got := s.queryLimiter.bySource[loopback]
 	s.queryLimiter.mu.Unlock()
+
 	close(hold)
 	if got > maxQueriesPerSource {
 		t.Errorf("%d concurrent queries exceed the limit", got)
@@ -358,6 +381,7 @@ func TestServer_TableReplacedWhileServing(t *testing.T) {
 			}
 		}
 	})
+
 	for range 8 {
 		wg.Go(func() {
 			for range 50 {
@@ -369,12 +393,14 @@ func TestServer_TableReplacedWhileServing(t *testing.T) {
 			}
 		})
 	}
+
 	for s.Stats().Asked < 400 {
 		select {
 		case <-t.Context().Done():
 		case <-time.After(time.Millisecond):
 		}
 	}
+
 	close(stop)
 	wg.Wait()
 	s.Set(tenantTable(u, "app-2"))
@@ -399,6 +425,7 @@ func BenchmarkLatency(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer conn.Close()
+
 			for b.Loop() {
 				if _, _, err := client.ExchangeWithConn(newQuery(row.ask, dns.TypeA), conn); err != nil {
 					b.Fatal(err)
@@ -415,6 +442,7 @@ func TestServer_RewritesPerClient(t *testing.T) {
 	table := tenantTable(u, "app-1")
 	table.Askers[netip.MustParseAddr("127.0.0.2")] = Of(map[string]string{"app": "app-2"})
 	s.Set(table)
+
 	for from, want := range map[string]string{"127.0.0.1": "10.2.0.1", "127.0.0.2": "10.2.0.2"} {
 		t.Run(from, func(t *testing.T) {
 			client := dns.Client{Timeout: 10 * time.Second, Dialer: &net.Dialer{LocalAddr: &net.UDPAddr{IP: net.ParseIP(from)}}}

@@ -27,6 +27,7 @@ func queryUpstream(ctx context.Context, upstream []netip.AddrPort, query *dns.Ms
 	if len(upstream) == 0 {
 		return nil, errNoUpstream
 	}
+
 	client := dns.Client{Net: "udp", UDPSize: maxUDPResponseSize,
 		Timeout: queryTimeout}
 	attempts := max(udpAttempts, len(upstream))
@@ -36,6 +37,7 @@ func queryUpstream(ctx context.Context, upstream []netip.AddrPort, query *dns.Ms
 		attempts = len(upstream)
 		timeout = queryTimeout / 2
 	}
+
 	var lastErr error
 	for i := range attempts {
 		resp, err := queryServer(ctx, &client, upstream[i%len(upstream)], query, timeout)
@@ -48,19 +50,23 @@ func queryUpstream(ctx context.Context, upstream []netip.AddrPort, query *dns.Ms
 		}
 		timeout += timeout / 2
 	}
+
 	return nil, lastErr
 }
 
 func queryServer(ctx context.Context, client *dns.Client, server netip.AddrPort, query *dns.Msg, timeout time.Duration) (*dns.Msg, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	conn, err := client.DialContext(ctx, server.String())
 	if err != nil {
 		return nil, fmt.Errorf("connect to DNS server %s: %w", server, err)
 	}
 	defer conn.Close()
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // unblock the exchange
 	defer stop()
+
 	resp, _, err := client.ExchangeWithConnContext(ctx, query, conn)
 	if err != nil {
 		return nil, fmt.Errorf("query DNS server %s: %w", server, err)

@@ -16,6 +16,7 @@ func TestZones(t *testing.T) {
 		"db.t-app.svc.cluster.local.":  {"db.t-app.svc.cluster.local. 5 IN CNAME db.corp.internal."},
 		"web.t-app.svc.cluster.local.": {"web.t-app.svc.cluster.local. 5 IN A 10.96.0.9"},
 	})
+
 	home := newUpstream(t, map[string][]string{"db.corp.internal.": {"db.corp.internal. 5 IN A 192.168.77.10"}})
 	s, addr := startServer(t)
 	last := func(t *testing.T, name string) string {
@@ -25,11 +26,13 @@ func TestZones(t *testing.T) {
 		}
 		return dns.Field(answer[len(answer)-1], 1)
 	}
+
 	table := tenantTable(provider, "t-app")
 	s.Set(table)
 	if got := last(t, "db.corp.internal."); got != "203.0.113.1" {
 		t.Errorf("a client without zones gets %q, want the provider's answer", got)
 	}
+
 	table.Askers = map[netip.Addr]*Names{loopback: table.Askers[loopback].WithZones([]string{"corp.internal", "local"}, home.addr)}
 	s.Set(table)
 	for name, want := range map[string]string{
@@ -50,6 +53,7 @@ func TestServePeer_OnlyItsZones(t *testing.T) {
 		{[]netip.Prefix{netip.MustParsePrefix("100.64.0.0/16")}, []string{"corp.internal", "local"}},
 		{[]netip.Prefix{netip.MustParsePrefix("100.65.0.0/16")}, []string{"hr.internal"}},
 	}})
+
 	for _, row := range []struct {
 		from, name string
 		want       int

@@ -27,15 +27,18 @@ func TestProber_UsesDeviceMTUNotRouteMTU(t *testing.T) {
 		inNewNamespace(t)
 		return
 	}
+
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, err := range []error{netlink.LinkSetMTU(lo, device), netlink.LinkSetUp(lo)} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for name, addrs := range map[string][2]string{"IPv6": {"fd77::1", "fd77::2"}, "IPv4": {"10.77.0.1", "10.77.0.2"}} {
 		t.Run(name, func(t *testing.T) {
 			var a [2]netip.Addr
@@ -45,12 +48,14 @@ func TestProber_UsesDeviceMTUNotRouteMTU(t *testing.T) {
 				if err := netlink.AddrAdd(lo, &netlink.Addr{IPNet: host, Flags: unix.IFA_F_NODAD}); err != nil {
 					t.Fatal(err)
 				}
+
 				limited := &netlink.Route{LinkIndex: lo.Attrs().Index, Dst: host, Table: unix.RT_TABLE_LOCAL,
 					Type: unix.RTN_LOCAL, MTU: route, Scope: netlink.SCOPE_HOST}
 				if err := netlink.RouteReplace(limited); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			local := New(Options{Port: 4001, remotePort: 4002})
 			remote := New(Options{Port: 4002, remotePort: 4001})
 			key := Key{Peer: "x"}
@@ -58,12 +63,14 @@ func TestProber_UsesDeviceMTUNotRouteMTU(t *testing.T) {
 			remote.Set([]Target{{Key: key, Local: a[1], Remote: a[0], MaxMTU: 8920}})
 			startProber(t, remote)
 			startProber(t, local)
+
 			for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 				if s, _ := local.State(key); s.Up && s.MTU > device-searchPrecision && s.MTU <= device {
 					return
 				}
 				<-time.After(50 * time.Millisecond)
 			}
+
 			s, _ := local.State(key)
 			t.Errorf("state %+v, want up with nearly %d", s, device)
 		})

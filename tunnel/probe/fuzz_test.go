@@ -37,6 +37,7 @@ func FuzzMachines(f *testing.F) {
 			f.Add(slices.Repeat(fuzzStep(10, 1, m), 8), role)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, steps []byte, role uint8) {
 		a, b := addresses()
 		target := Target{Local: a, Remote: b, MaxMTU: 1420}
@@ -51,21 +52,25 @@ func FuzzMachines(f *testing.F) {
 				now = max(now, m.next())
 				sent = m.tick(now, sent)
 			}
+
 			now = max(now, until)
 			copy(payload, steps[2:stepSize])
 			if back := int(steps[1]); back > 0 && back <= len(sent) { // the fuzzer cannot guess what a reply must repeat
 				replyTo(payload, sent[len(sent)-back])
 			}
+
 			size := int(binary.BigEndian.Uint16(payload[12:]))
 			in, err := parse(payload[:min(max(size-overheadIP6, 0), maxPacket)], overheadIP6)
 			if err != nil {
 				continue
 			}
+
 			for _, out := range m.receive(now, in, nil) {
 				if out.size > in.size {
 					t.Fatalf("a reply of %d bytes to a request of %d", out.size, in.size)
 				}
 			}
+
 			if s := m.state(); s.LossPercent < 0 || s.LossPercent > 100 || s.MTU <= 0 {
 				t.Fatalf("state %+v", s)
 			}
@@ -88,6 +93,7 @@ func TestSocket_RecoversFromPanic(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	reporter := recovery.New(recoverytest.Expect(t, 2), "probe")
 	handled := make(chan struct{}, 2)
 	done := make(chan struct{})
@@ -102,11 +108,13 @@ func TestSocket_RecoversFromPanic(t *testing.T) {
 		s.close()
 		<-done
 	}()
+
 	conn, err := net.DialUDP("udp4", nil, &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: s.conn.LocalAddr().(*net.UDPAddr).Port})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	payload := make([]byte, headerSize)
 	message{kind: kindRequest, size: headerSize + overheadIP4, nonce: 1}.encode(payload)
 	for n := range 2 {

@@ -27,12 +27,14 @@ func (i *initiator) recordLoss(now time.Duration, s *sentProbe) {
 	if !s.ignoreLoss {
 		s.lossIndex = i.losses.add(true)
 	}
+
 	if s.primary {
 		if i.lostRounds == 0 {
 			i.firstLost = s.at
 		}
 		i.lostRounds++
 	}
+
 	if s.size == i.mtu {
 		i.lostFull++
 	}
@@ -125,6 +127,7 @@ func (i *initiator) receive(now time.Duration, m message, out []message) []messa
 	case kindReply:
 		i.handleReply(now, m)
 	}
+
 	return out
 }
 
@@ -133,10 +136,12 @@ func (i *initiator) handleReply(now time.Duration, m message) {
 	if m.echo != i.nonce {
 		return
 	}
+
 	s, ok := i.removeSent(m)
 	if !ok {
 		return
 	}
+
 	if m.nonce != i.peerNonce {
 		i.peerNonce = m.nonce
 		s.ignoreLoss = true
@@ -145,6 +150,7 @@ func (i *initiator) handleReply(now time.Duration, m message) {
 			i.nextRound = now // the responder trusts only requests that echo its nonce
 		}
 	}
+
 	if m.maxMTU != i.peerMaxMTU && m.maxMTU > 0 {
 		i.peerMaxMTU = m.maxMTU
 		i.clampMTU(now)
@@ -152,6 +158,7 @@ func (i *initiator) handleReply(now time.Duration, m message) {
 	if !s.ignoreRTT {
 		i.rtt.add(now - s.at)
 	}
+
 	switch {
 	case s.search:
 		if i.search.active && i.search.recordSuccess(now, s.size) {
@@ -184,6 +191,7 @@ func (i *initiator) recordSuccess(now time.Duration, s sentProbe) {
 	if s.size < i.baseMTU() {
 		return
 	}
+
 	i.lostBase = 0
 	full := s.size >= i.mtu
 	if full {
@@ -193,6 +201,7 @@ func (i *initiator) recordSuccess(now time.Duration, s sentProbe) {
 		i.passedRounds++
 		i.lastPassedRound = s.round
 	}
+
 	i.passedFull = i.passedFull || full
 	switch {
 	case i.phase == suspect && full:
@@ -210,6 +219,7 @@ func (i *initiator) markUp(now time.Duration) {
 		i.mtu = i.baseMTU()
 		i.lostFull = 0
 	}
+
 	i.up = true
 	i.everUp = true
 	i.decided = true

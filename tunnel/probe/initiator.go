@@ -157,11 +157,13 @@ func (i *initiator) next() time.Duration {
 	if i.phase == idle && (i.search.active || i.mtu < i.maxMTU()) && !i.isSample() {
 		next = min(next, i.search.at)
 	}
+
 	for _, s := range i.sent {
 		if !s.lost {
 			next = min(next, s.deadline)
 		}
 	}
+
 	if i.phase == suspect && i.lostRounds >= failureThreshold {
 		next = min(next, i.firstLost+minSilence)
 	}
@@ -212,6 +214,7 @@ func (i *initiator) sendRound(now time.Duration, out []message) []message {
 			i.nextRound = now + sampleDownInterval
 		}
 	}
+
 	return out
 }
 
@@ -259,6 +262,7 @@ func (i *initiator) flags() flags {
 	if !i.decided {
 		f |= flagUndecided
 	}
+
 	return f
 }
 
@@ -270,6 +274,7 @@ func (i *initiator) stepSearch(now time.Duration, out []message) []message {
 		}
 		i.search.begin(now, i.mtu, i.maxMTU())
 	}
+
 	size, done := i.search.step(now, i.rtt.timeout())
 	if done {
 		i.finishSearch(now)

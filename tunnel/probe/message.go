@@ -93,6 +93,7 @@ func parse(b []byte, overhead int) (message, error) {
 	if b[4] != version {
 		return message{}, fmt.Errorf("%w: %d", errVersion, b[4])
 	}
+
 	m := message{
 		kind:   kind(b[5]),
 		flags:  flags(b[6]),
@@ -106,6 +107,7 @@ func parse(b []byte, overhead int) (message, error) {
 		nonce:  binary.BigEndian.Uint64(b[24:]),
 		echo:   binary.BigEndian.Uint64(b[32:]),
 	}
+
 	unknownKind := m.kind < kindRequest || m.kind > kindHello
 	lacksNonce := m.nonce == 0 && m.kind != kindReply
 	if unknownKind || lacksNonce || m.loss > 100 || m.size != len(b)+overhead {

@@ -27,11 +27,13 @@ func TestParse_RejectsInvalidPackets(t *testing.T) {
 		message{kind: kindRequest, size: 100 + overheadIP6, nonce: 1}.encode(b)
 		return b
 	}
+
 	with := func(at int, value byte) []byte {
 		b := good()
 		b[at] = value
 		return b
 	}
+
 	for name, row := range map[string]struct {
 		b    []byte
 		want error
@@ -60,11 +62,13 @@ func FuzzParse(f *testing.F) {
 	message{kind: kindRequest, size: 100 + overheadIP6, nonce: 1}.encode(b)
 	f.Add(b)
 	f.Add(b[:39])
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := parse(b, overheadIP6)
 		if err != nil {
 			return
 		}
+
 		encoded := make([]byte, len(b))
 		m.encode(encoded)
 		if got, err := parse(encoded, overheadIP6); err != nil || got != m {

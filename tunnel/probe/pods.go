@@ -76,12 +76,14 @@ func NewPodProber(changed func()) *PodProber {
 func (p *PodProber) Set(pods []Pod) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, pod := range pods {
 		if p.pods[pod] == nil {
 			p.pods[pod] = &podState{lastReached: time.Now()}
 			signal(p.wake)
 		}
 	}
+
 	for pod := range p.pods {
 		if !slices.Contains(pods, pod) {
 			delete(p.pods, pod)
@@ -93,6 +95,7 @@ func (p *PodProber) Set(pods []Pod) {
 func (p *PodProber) Unreached(peer string) (unreachable []netip.Addr, undecided bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := time.Now()
 	for pod, s := range p.pods {
 		if pod.Peer != peer {
@@ -103,6 +106,7 @@ func (p *PodProber) Unreached(peer string) (unreachable []netip.Addr, undecided 
 			unreachable = append(unreachable, pod.Remote)
 		}
 	}
+
 	slices.SortFunc(unreachable, netip.Addr.Compare)
 	return unreachable, undecided
 }
@@ -118,8 +122,10 @@ func (s *podState) isUnreachable(now time.Time) bool {
 func (p *PodProber) Run(ctx context.Context) {
 	var probes sync.WaitGroup
 	defer probes.Wait()
+
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -127,6 +133,7 @@ func (p *PodProber) Run(ctx context.Context) {
 		case <-p.wake:
 		case <-timer.C:
 		}
+
 		due, next := p.duePods(time.Now())
 		for _, pod := range due {
 			probes.Go(func() { p.record(pod, p.probe(ctx, pod)) })
@@ -140,6 +147,7 @@ func (p *PodProber) Run(ctx context.Context) {
 func (p *PodProber) duePods(now time.Time) (out []Pod, next time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	next = podProbeInterval
 	for pod, s := range p.pods {
 		interval := podProbeInterval
@@ -151,6 +159,7 @@ func (p *PodProber) duePods(now time.Time) (out []Pod, next time.Duration) {
 			interval = podProbeInitialInterval
 			slack = 0
 		}
+
 		switch {
 		case s.inFlight: // record wakes Run if a quick retry is needed
 		case now.Sub(s.lastProbe) >= interval-slack:
@@ -161,6 +170,7 @@ func (p *PodProber) duePods(now time.Time) (out []Pod, next time.Duration) {
 			next = min(next, interval-now.Sub(s.lastProbe))
 		}
 	}
+
 	return out, next
 }
 
@@ -172,6 +182,7 @@ func (p *PodProber) record(pod Pod, result podResult) {
 		p.mu.Unlock()
 		return
 	}
+
 	statusChanged := (result == podReachable && !s.everReached) || s.nodeSilent != (result == nodeSilent)
 	s.inFlight = false
 	s.nodeSilent = result == nodeSilent
@@ -185,9 +196,11 @@ func (p *PodProber) record(pod Pod, result podResult) {
 	default:
 		s.missed = 0
 	}
+
 	changed := statusChanged || s.isUnreachable(now) != s.reportedUnreachable
 	s.reportedUnreachable = s.isUnreachable(now)
 	p.mu.Unlock()
+
 	if result != podReachable {
 		signal(p.wake)
 	}
@@ -209,6 +222,7 @@ func probePod(ctx context.Context, pod Pod) podResult {
 	case nodeAnswers(ctx, pod):
 		return podUnreachable
 	}
+
 	return nodeSilent
 }
 
@@ -220,20 +234,24 @@ func nodeAnswers(ctx context.Context, pod Pod) bool {
 		return false
 	}
 	defer func() { _ = conn.Close() }()
+
 	overhead := overheadIP4
 	if pod.Node.Is6() {
 		overhead = overheadIP6
 	}
+
 	packet := make([]byte, headerSize)
 	message{kind: kindRequest, size: headerSize + overhead, nonce: 1}.encode(packet)
 	_ = conn.SetDeadline(time.Now().Add(podProbeTimeout))
 	if _, err := conn.Write(packet); err != nil {
 		return false
 	}
+
 	n, err := conn.Read(packet)
 	if err != nil {
 		return false
 	}
+
 	reply, err := parse(packet[:n], overhead)
 	return err == nil && reply.answersForPods()
 }

@@ -29,6 +29,7 @@ func TestPodProber(t *testing.T) {
 			}
 			return podUnreachable
 		}
+
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { p.Run(ctx) })
@@ -36,6 +37,7 @@ func TestPodProber(t *testing.T) {
 			stop()
 			running.Wait()
 		}()
+
 		pod := Pod{Peer: "cloud", Remote: netip.MustParseAddr("10.2.0.7")}
 		p.Set([]Pod{pod})
 		expect := func(after time.Duration, what string, wantUnreachable int, wantUndecided bool) {
@@ -47,6 +49,7 @@ func TestPodProber(t *testing.T) {
 				t.Errorf("%s: %v are unreachable, undecided %t; want %d, %t", what, got, undecided, wantUnreachable, wantUndecided)
 			}
 		}
+
 		expect(podProbeTimeout+podProbeTimeout/2, "no answer yet", 0, true)
 		expect(2*time.Second, "no answer", 1, false)
 		answers.Store(true)
@@ -57,6 +60,7 @@ func TestPodProber(t *testing.T) {
 		if changes < 2 {
 			t.Errorf("%d change notifications, want at least 2", changes)
 		}
+
 		p.Set(nil)
 		expect(0, "pod removed", 0, false)
 		p.Set([]Pod{pod})

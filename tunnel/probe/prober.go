@@ -83,6 +83,7 @@ func New(o Options) *Prober {
 func (p *Prober) Set(targets []Target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := p.advance()
 	wanted := map[Key]bool{}
 	for _, t := range targets {
@@ -92,6 +93,7 @@ func (p *Prober) Set(targets []Target) {
 		if t.Local.Is4() != t.Remote.Is4() || !t.Local.IsValid() || !t.Remote.IsValid() || wanted[t.Key] {
 			continue
 		}
+
 		wanted[t.Key] = true
 		e := p.entries[t.Key]
 		if e != nil && e.target.Local == t.Local && e.target.Remote == t.Remote && e.target.Initiate == t.Initiate {
@@ -102,9 +104,11 @@ func (p *Prober) Set(targets []Target) {
 			}
 			continue
 		}
+
 		p.remove(e)
 		p.add(now, t)
 	}
+
 	for key, e := range p.entries {
 		if !wanted[key] {
 			p.remove(e)
@@ -149,13 +153,16 @@ func (p *Prober) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer stop()
+
 	if err := p.open(ctx, &group); err != nil {
 		return err
 	}
 	defer p.close()
+
 	group.Go(func() { p.notifyLoop(ctx) })
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -178,11 +185,13 @@ func (p *Prober) open(ctx context.Context, group *sync.WaitGroup) error {
 		if err4 != nil && err6 != nil {
 			return fmt.Errorf("open probe sockets: %w", errors.Join(err4, err6))
 		}
+
 		for _, err := range []error{err4, err6} {
 			if err != nil {
 				p.log.Warn("cannot probe over one of the IP families", zap.Error(err))
 			}
 		}
+
 		for _, s := range []*udpSocket{socket4, socket6} {
 			if s == nil {
 				opened = append(opened, nil)
@@ -192,8 +201,10 @@ func (p *Prober) open(ctx context.Context, group *sync.WaitGroup) error {
 			group.Go(func() { s.read(ctx, recovery.New(p.log, "probe"), p.handlePackets) })
 		}
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	copy(p.links[:], opened)
 	p.clock = clock{elapsed: p.clock.elapsed, last: time.Now(), due: p.clock.due}
 	return nil
@@ -214,6 +225,7 @@ func (p *Prober) close() {
 func (p *Prober) tickDue() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := p.advance()
 	var out [2][]packet
 	for len(p.queue) > 0 && p.queue[0].nextTick <= now {
@@ -226,6 +238,7 @@ func (p *Prober) tickDue() time.Duration {
 			heap.Fix(&p.queue, e.index)
 		}
 	}
+
 	p.send(now, out)
 	p.clock.due = now + time.Hour
 	if len(p.queue) > 0 {
@@ -240,6 +253,7 @@ func (p *Prober) handlePacket(received packet) { p.handlePackets([]packet{receiv
 func (p *Prober) handlePackets(received []packet) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := p.advance()
 	var out [2][]packet
 	for _, r := range received {
@@ -250,17 +264,21 @@ func (p *Prober) handlePackets(received []packet) {
 			}
 			continue
 		}
+
 		p.scratch = e.machine.receive(now, r.message, p.scratch[:0])
 		for _, m := range p.scratch { // reply to the request's source port
 			out[e.family()] = append(out[e.family()], packet{local: r.local, remote: r.remote, message: m})
 		}
+
 		p.scratch = p.scratch[:0]
 		if e.machine.next() <= now {
 			p.scratch = e.machine.tick(now, p.scratch)
 		}
+
 		out[e.family()] = e.appendPackets(p.scratch, out[e.family()])
 		p.syncEntry(e)
 	}
+
 	p.send(now, out)
 	p.wakeIfEarlier()
 }
@@ -313,6 +331,7 @@ func (p *Prober) add(now time.Duration, t Target) {
 			zap.Int("slot", t.Slot), zap.Stringer("remote", t.Remote))
 		return
 	}
+
 	e := &entry{target: t, to: netip.AddrPortFrom(t.Remote, p.options.remotePort), since: time.Now()}
 	nonce := rand.Uint64() | 1 // ChaCha8, seeded by the system; never 0
 	if t.Initiate {
@@ -320,6 +339,7 @@ func (p *Prober) add(now time.Duration, t Target) {
 	} else {
 		e.machine = newResponder(t, nonce, now)
 	}
+
 	e.last = e.machine.state()
 	e.nextTick = e.machine.next()
 	p.entries[t.Key] = e
@@ -342,6 +362,7 @@ func (p *Prober) syncEntry(e *entry) {
 		e.nextTick = at
 		heap.Fix(&p.queue, e.index)
 	}
+
 	s := e.machine.state()
 	if s.Up != e.last.Up {
 		e.since = time.Now()
@@ -361,10 +382,12 @@ func (p *Prober) notifyLoop(ctx context.Context) {
 			return
 		case <-p.notify:
 		}
+
 		p.mu.Lock()
 		changed := p.changed
 		p.changed = nil
 		p.mu.Unlock()
+
 		for n, key := range changed {
 			if p.options.Changed != nil && !slices.Contains(changed[:n], key) {
 				p.options.Changed(key)

@@ -47,6 +47,7 @@ func newProberPair(t *testing.T, a, b Options, pass func(packet) bool) (*Prober,
 			return []packetLink{link, link}
 		}
 	}
+
 	connect(&a, 0)
 	connect(&b, 1)
 	pa := New(a)
@@ -78,10 +79,12 @@ func TestProber_NotifiesBothSides(t *testing.T) {
 		pa, pb := newProberPair(t, Options{Changed: func(Key) { changes[0].Add(1) }}, Options{Changed: func(Key) { changes[1].Add(1) }},
 			func(packet) bool { return open.Load() })
 		synctest.Wait()
+
 		ka := Key{Peer: "b"}
 		kb := Key{Peer: "a"}
 		pa.Set([]Target{{Key: ka, Local: a, Remote: b, Initiate: true, MaxMTU: 1420}})
 		pb.Set([]Target{{Key: kb, Local: b, Remote: a, MaxMTU: 1400}})
+
 		expect := func(up bool, mtu int) {
 			t.Helper()
 			for k, p := range map[Key]*Prober{ka: pa, kb: pb} {
@@ -91,6 +94,7 @@ func TestProber_NotifiesBothSides(t *testing.T) {
 				}
 			}
 		}
+
 		<-time.After(2 * time.Second)
 		expect(true, 1400)
 		open.Store(false)
@@ -102,19 +106,23 @@ func TestProber_NotifiesBothSides(t *testing.T) {
 		if changes[0].Load() < 3 || changes[1].Load() < 3 {
 			t.Errorf("notified %d and %d times", changes[0].Load(), changes[1].Load())
 		}
+
 		// changing only MaxMTU keeps the path up
 		pa.Set([]Target{{Key: ka, Local: a, Remote: b, Initiate: true, MaxMTU: 1300}})
 		if s, _ := pa.State(ka); !s.Up || s.MTU != tunnel.BaseMTU {
 			t.Errorf("state %+v after lowering MaxMTU, want up with the base MTU until the next search", s)
 		}
+
 		<-time.After(600 * time.Millisecond)
 		if s, _ := pa.State(ka); !s.Up || s.MTU != 1300 {
 			t.Errorf("state %+v after the search, want up with the new MTU", s)
 		}
+
 		pa.Set(nil)
 		if s, ok := pa.State(ka); ok {
 			t.Errorf("state %+v of a removed target", s)
 		}
+
 		<-time.After(1900 * time.Millisecond)
 		if s, _ := pb.State(kb); s.Up {
 			t.Error("responder is up although no requests arrive")
@@ -176,6 +184,7 @@ func (x *proxy) serve() {
 		if err != nil {
 			return
 		}
+
 		to := x.ends[0]
 		if from.Port() == to.Port() {
 			to = x.ends[1]
@@ -203,6 +212,7 @@ func TestProber_OverSockets(t *testing.T) {
 	for n, port := range ports {
 		x.ends[n] = netip.AddrPortFrom(netip.IPv6Loopback(), port)
 	}
+
 	go x.serve()
 	changed := make(chan struct{}, 1)
 	notify := func(Key) { signal(changed) }
@@ -212,10 +222,12 @@ func TestProber_OverSockets(t *testing.T) {
 	key := Key{Peer: "other"}
 	target := Target{Key: key, Local: netip.IPv6Loopback(), Remote: netip.IPv6Loopback(), MaxMTU: 8920}
 	pb.Set([]Target{target})
+
 	target.Initiate = true
 	pa.Set([]Target{target})
 	startProber(t, pa)
 	startProber(t, pb)
+
 	await := func(what string, ok func(State) bool) {
 		t.Helper()
 		for {
@@ -224,6 +236,7 @@ func TestProber_OverSockets(t *testing.T) {
 			if ok(a) && ok(b) {
 				return
 			}
+
 			select {
 			case <-changed:
 			case <-time.After(time.Minute):
@@ -231,6 +244,7 @@ func TestProber_OverSockets(t *testing.T) {
 			}
 		}
 	}
+
 	await("up", func(s State) bool { return s.Up && s.MTU == 8920 })
 	x.maxPayload.Store(1400 - overheadIP6)
 	await("at a lower MTU", func(s State) bool { return s.Up && s.MTU < 1400 })
@@ -250,6 +264,7 @@ func BenchmarkIdle_100Peers(b *testing.B) {
 	)
 	pa := New(Options{Port: initiatorPort, remotePort: responderPort})
 	pb := New(Options{Port: responderPort, remotePort: initiatorPort})
+
 	var ta, tb []Target
 	for n := range 100 {
 		x := netip.AddrFrom4([4]byte{127, 1, 0, byte(n + 1)})
@@ -257,10 +272,12 @@ func BenchmarkIdle_100Peers(b *testing.B) {
 		ta = append(ta, Target{Key: Key{Slot: n}, Local: x, Remote: y, Initiate: true, MaxMTU: 1420})
 		tb = append(tb, Target{Key: Key{Slot: n}, Local: y, Remote: x, MaxMTU: 1420})
 	}
+
 	pa.Set(ta)
 	pb.Set(tb)
 	ctx, stop := context.WithCancel(b.Context())
 	defer stop()
+
 	go func() { _ = pa.Run(ctx) }()
 	go func() { _ = pb.Run(ctx) }()
 	<-time.After(3 * time.Second)
@@ -269,6 +286,7 @@ func BenchmarkIdle_100Peers(b *testing.B) {
 			b.Fatalf("%v: %+v", key, s)
 		}
 	}
+
 	b.ResetTimer()
 	begin := time.Now()
 	cpu := cpuTime(b)

@@ -52,6 +52,7 @@ func (r *responder) tick(now time.Duration, out []message) []message {
 		r.view.LargeLost = false
 		r.view.LossPercent = 100
 	}
+
 	if !r.receiving && now >= r.nextHello {
 		r.nextHello = now + helloInterval
 		out = append(out, message{kind: kindHello, size: r.minPacketSize(), maxMTU: r.target.MaxMTU, nonce: r.nonce, echo: r.peerNonce})
@@ -79,6 +80,7 @@ func (r *responder) receive(now time.Duration, m message, out []message) []messa
 	if !r.replyLimiter.allow(now, maxRepliesPerTarget) {
 		return out
 	}
+
 	reply := newReply(m)
 	reply.nonce = r.nonce
 	reply.maxMTU = r.target.MaxMTU
@@ -99,10 +101,12 @@ func (r *responder) adoptView(now time.Duration, m message) {
 	if m.seq <= r.lastSeq {
 		return
 	}
+
 	r.lastSeq = m.seq
 	if m.flags&flagUndecided != 0 {
 		return // the initiator just started, so the current view is more accurate
 	}
+
 	r.lastRequest = now
 	r.timeout = max(m.wait, suspectInterval)
 	r.receiving = true

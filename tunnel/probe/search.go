@@ -40,6 +40,7 @@ func (s *mtuSearch) step(now, timeout time.Duration) (size int, done bool) {
 	if s.attempts == searchAttempts {
 		return 0, s.recordFailure(now, s.size)
 	}
+
 	s.attempts++
 	s.at = now + searchRetryInterval
 	if s.attempts == searchAttempts {

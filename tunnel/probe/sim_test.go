@@ -102,6 +102,7 @@ func (sim *simulation) step(end time.Duration) {
 	if len(sim.inFlight) > 0 {
 		at = min(at, sim.inFlight[0].at)
 	}
+
 	sim.now = max(sim.now, at)
 	before := [2]State{sim.initiator.state(), sim.responder.state()}
 	if len(sim.inFlight) > 0 && sim.inFlight[0].at <= sim.now {
@@ -114,12 +115,14 @@ func (sim *simulation) step(end time.Duration) {
 			sim.send(sim.initiator.receive(sim.now, f.m, nil), true)
 		}
 	}
+
 	if !sim.initiatorStopped && sim.initiator.next() <= sim.now {
 		sim.send(sim.initiator.tick(sim.now, nil), true)
 	}
 	if !sim.responderStopped && sim.responder.next() <= sim.now {
 		sim.send(sim.responder.tick(sim.now, nil), false)
 	}
+
 	for n, now := range [2]State{sim.initiator.state(), sim.responder.state()} {
 		if now.Up != before[n].Up || now.MTU != before[n].MTU || now.LargeLost != before[n].LargeLost {
 			sim.changes = append(sim.changes, stateChange{sim.now, n == 0, now})
@@ -159,6 +162,7 @@ func TestPath_ComesUpAndFindsMTU(t *testing.T) {
 			sim.path = func(_ time.Duration, size int, _ bool) (time.Duration, bool) { return row.rtt / 2, size <= row.pathMTU }
 			up := sim.runUntil(10*time.Second, sim.bothUp)
 			sim.run(20 * time.Second)
+
 			for _, s := range []State{sim.initiator.state(), sim.responder.state()} {
 				if !s.Up || !s.Ever || s.LargeLost || s.MTU < row.want || s.MTU > row.want+8 || s.MTU > row.pathMTU {
 					t.Errorf("state %+v, want up with %d", s, row.want)
@@ -167,9 +171,11 @@ func TestPath_ComesUpAndFindsMTU(t *testing.T) {
 					t.Errorf("round trip %v, want %v", s.RTT, row.rtt)
 				}
 			}
+
 			if limit := 350*ms + 4*row.rtt; up > limit {
 				t.Errorf("up after %v, want %v", up, limit)
 			}
+
 			for _, c := range sim.changes {
 				if !c.state.Up && c.at > time.Second+up {
 					t.Errorf("down at %v", c.at)
@@ -204,6 +210,7 @@ func TestPath_FailsAndRecovers(t *testing.T) {
 				if !sim.bothDown() || sim.initiator.largeLost {
 					t.Fatalf("not down: %+v", sim.initiator.state())
 				}
+
 				sim.path = losslessPath(row.rtt)
 				worstUp = max(worstUp, sim.runUntil(5*time.Second, sim.bothUp))
 				sim.run(5 * time.Second)
@@ -211,6 +218,7 @@ func TestPath_FailsAndRecovers(t *testing.T) {
 					t.Fatalf("after recovery: %+v and %+v", sim.initiator.state(), sim.responder.state())
 				}
 			}
+
 			t.Logf("down on both sides after %v at most, up after %v", worstDown, worstUp)
 			if worstDown > row.wantDownIn || worstUp > row.wantUpAgain {
 				t.Errorf("want down after %v and up after %v", row.wantDownIn, row.wantUpAgain)
@@ -271,15 +279,18 @@ func TestPath_BlackHole(t *testing.T) {
 				}
 				return sim.initiator.largeLost && sim.responder.view.LargeLost && sim.bothDown()
 			})
+
 			t.Logf("found after %v", took)
 			if took > row.within || sim.initiator.up != row.wantUp || sim.responder.view.Up != row.wantUp {
 				t.Errorf("after %v: %+v and %+v, want up=%v within %v", took, sim.initiator.state(),
 					sim.responder.state(), row.wantUp, row.within)
 			}
+
 			sim.run(10 * time.Second)
 			if sim.initiator.up != row.wantUp || (row.wantUp && (sim.initiator.mtu <= row.pathMTU-8 || sim.initiator.mtu > row.pathMTU)) {
 				t.Errorf("later %+v, want up=%v with nearly %d", sim.initiator.state(), row.wantUp, row.pathMTU)
 			}
+
 			sim.path = losslessPath(20 * ms)
 			sim.run(6 * time.Minute) // long enough for the next search
 			if !sim.bothUp() || sim.initiator.mtu != 1420 {
@@ -307,11 +318,13 @@ func TestPath_RestartsDoNotFlap(t *testing.T) {
 	sim.run(5 * time.Second)
 	sim.responder = newResponder(sim.responder.target, 54321, sim.now)
 	sim.run(5 * time.Second)
+
 	for _, c := range sim.changes {
 		if !c.state.Up {
 			t.Errorf("down at %v: %+v", c.at, c)
 		}
 	}
+
 	if !sim.bothUp() {
 		t.Errorf("%+v and %+v", sim.initiator.state(), sim.responder.state())
 	}
@@ -329,6 +342,7 @@ func TestPath_IgnoresForgedMessages(t *testing.T) {
 	if len(out) != 1 || out[0].size > forged.size || out[0].kind != kindReply {
 		t.Errorf("replies %+v, want one, not larger than the request", out)
 	}
+
 	for _, m := range []message{{kind: kindReply, seq: sim.initiator.seq, size: 1420, echo: 98, nonce: 1},
 		{kind: kindReply, seq: 1 << 30, size: 1420, echo: 4711, nonce: 1}} {
 		if out := sim.initiator.receive(sim.now, m, nil); len(out) > 0 || sim.initiator.peerNonce != 815 {
@@ -355,11 +369,13 @@ func TestInitiator_DeviceRejectsLargePackets(t *testing.T) {
 	sim.deviceMTU = 1300
 	sim.changes = nil
 	sim.run(20 * time.Second)
+
 	for _, c := range sim.changes {
 		if !c.state.Up {
 			t.Errorf("down: %+v", c)
 		}
 	}
+
 	if !sim.initiator.up || sim.initiator.mtu > 1300 || sim.initiator.mtu < 1292 {
 		t.Errorf("%+v", sim.initiator.state())
 	}
@@ -376,6 +392,7 @@ func TestInitiator_DeviceShrinks(t *testing.T) {
 	if sim.initiator.mtu != 8920 {
 		t.Fatalf("MTU %d, want 8920", sim.initiator.mtu)
 	}
+
 	smaller := sim.initiator.target
 	smaller.MaxMTU = 1440
 	sim.initiator.setTarget(sim.now, smaller)
@@ -400,6 +417,7 @@ func TestSample_ProbesRarelyAtFixedSize(t *testing.T) {
 	if sim.requests > 13 || sim.initiator.mtu != 1380 {
 		t.Errorf("%d requests a minute of %d bytes", sim.requests, sim.initiator.mtu)
 	}
+
 	sim.path = func(_ time.Duration, size int, _ bool) (time.Duration, bool) { return 10 * ms, size < 1300 }
 	sim.run(8 * time.Second)
 	if s := sim.initiator.state(); s.Up || !s.LargeLost {
@@ -434,6 +452,7 @@ func TestPath_CountsLossesOnceItIsUp(t *testing.T) {
 			}
 		}
 	}
+
 	sim.responderStopped = true
 	sim.run(10 * time.Second)
 	sim.responderStopped = false
@@ -446,6 +465,7 @@ func TestPath_CountsLossesOnceItIsUp(t *testing.T) {
 	if got := sim.initiator.state().LossPercent; got < 50 {
 		t.Errorf("a dead path reports %d%% loss", got)
 	}
+
 	sim.path = losslessPath(20 * ms)
 	sim.runUntil(5*time.Second, sim.bothUp)
 	sim.runUntil(5*time.Second, func() bool { return sim.responder.view.LossPercent == 0 })
@@ -457,6 +477,7 @@ func TestPath_CountsLossesOnceItIsUp(t *testing.T) {
 		}
 		return 10 * ms, !to || n%10 > 0
 	}
+
 	sim.run(2 * time.Minute)
 	if got := sim.initiator.state().LossPercent; got < 3 || got > 20 {
 		t.Errorf("a path that loses one in ten requests reports %d%% loss", got)
@@ -474,6 +495,7 @@ func TestPath_ResetsLossesAfterFailover(t *testing.T) {
 	if s := sim.initiator.state(); !s.Up || s.LossPercent == 0 {
 		t.Fatalf("before the takeover: %+v, want a path that is up and has losses", s)
 	}
+
 	sim.responderStopped = false
 	sim.responder = newResponder(sim.responder.target, 54321, sim.now)
 	sim.run(5 * time.Second)

@@ -57,10 +57,12 @@ func openSocket(isIPv6 bool, port uint16) (*udpSocket, error) {
 		network = "udp6"
 		overhead = overheadIP6
 	}
+
 	conn, err := net.ListenUDP(network, &net.UDPAddr{Port: int(port)})
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s port %d: %w", network, port, err)
 	}
+
 	s := &udpSocket{conn: conn, isIPv6: isIPv6, overhead: overhead, out: make([]ipv6.Message, maxBatch)}
 	if err := s.configure(); err != nil {
 		return nil, errors.Join(fmt.Errorf("configure %s socket: %w", network, err), conn.Close())
@@ -73,6 +75,7 @@ func (s *udpSocket) configure() error {
 	if err != nil {
 		return err
 	}
+
 	var setErr error
 	control := func(fd uintptr) {
 		if s.isIPv6 {
@@ -82,6 +85,7 @@ func (s *udpSocket) configure() error {
 		}
 		setErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
 	}
+
 	if err := errors.Join(raw.Control(control), setErr); err != nil {
 		return err
 	}
@@ -89,6 +93,7 @@ func (s *udpSocket) configure() error {
 		s.conn6 = ipv6.NewPacketConn(s.conn)
 		return s.conn6.SetControlMessage(ipv6.FlagDst, true)
 	}
+
 	s.conn4 = ipv4.NewPacketConn(s.conn)
 	return s.conn4.SetControlMessage(ipv4.FlagDst, true)
 }
@@ -102,6 +107,7 @@ func (s *udpSocket) read(ctx context.Context, reporter *recovery.Reporter, deliv
 		in[n].Buffers = [][]byte{make([]byte, maxPacket)}
 		in[n].OOB = make([]byte, 64)
 	}
+
 	packets := make([]packet, 0, maxBatch)
 	handle := func(messages []ipv6.Message) {
 		defer reporter.Recover()
@@ -111,10 +117,12 @@ func (s *udpSocket) read(ctx context.Context, reporter *recovery.Reporter, deliv
 				packets = append(packets, p)
 			}
 		}
+
 		if len(packets) > 0 {
 			deliver(packets)
 		}
 	}
+
 	for {
 		n, err := s.readBatch(in)
 		if errors.Is(err, net.ErrClosed) {
@@ -144,11 +152,13 @@ func (s *udpSocket) parsePacket(in ipv6.Message) (packet, bool) {
 	if err != nil {
 		return packet{}, false
 	}
+
 	from, ok := in.Addr.(*net.UDPAddr)
 	local := s.destination(in.OOB[:in.NN])
 	if !ok || !local.IsValid() {
 		return packet{}, false
 	}
+
 	remote := from.AddrPort()
 	return packet{
 		local:   local,
@@ -171,6 +181,7 @@ func (s *udpSocket) destination(oob []byte) netip.Addr {
 			to = c.Dst
 		}
 	}
+
 	a, _ := netip.AddrFromSlice(to)
 	return a.Unmap()
 }
@@ -197,6 +208,7 @@ func (s *udpSocket) write(packets []packet) (tooBig []packet) {
 			s.out[k].OOB = s.sourceControl(p.local)
 			s.out[k].Addr = net.UDPAddrFromAddrPort(p.remote)
 		}
+
 		sent, err := s.writeBatch(s.out[:n])
 		if err != nil || sent == 0 { // the error refers to the first packet
 			if errors.Is(err, unix.EMSGSIZE) {
@@ -206,6 +218,7 @@ func (s *udpSocket) write(packets []packet) (tooBig []packet) {
 		}
 		packets = packets[sent:]
 	}
+
 	return tooBig
 }
 

@@ -23,16 +23,19 @@ func TestProber_StoppedProcessReportsNothing(t *testing.T) {
 		runChildProber(t, target, ports)
 		return
 	}
+
 	ports := [2]uint16{freePort(t), freePort(t)}
 	p := New(Options{Port: ports[1], remotePort: ports[0]})
 	p.Set([]Target{target})
 	startProber(t, p)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestProber_StoppedProcessReportsNothing$")
 	cmd.Env = append(os.Environ(), fmt.Sprintf("PROBE_TEST_PORTS=%d %d", ports[0], ports[1]))
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -40,9 +43,11 @@ func TestProber_StoppedProcessReportsNothing(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	lines := bufio.NewScanner(out)
 	for lines.Scan() && !strings.Contains(lines.Text(), "up=true mtu=1420") {
 	}
+
 	for _, s := range []struct {
 		signal syscall.Signal
 		then   time.Duration
@@ -52,12 +57,14 @@ func TestProber_StoppedProcessReportsNothing(t *testing.T) {
 		}
 		<-time.After(s.then)
 	}
+
 	_ = in.Close() // makes the child exit
 	for lines.Scan() {
 		if strings.Contains(lines.Text(), "up=") {
 			t.Errorf("after SIGSTOP the child reported %q", lines.Text())
 		}
 	}
+
 	if err := cmd.Wait(); err != nil {
 		t.Error(err)
 	}
@@ -73,6 +80,7 @@ func runChildProber(t *testing.T, target Target, ports []string) {
 		}
 		return uint16(n)
 	}
+
 	p = New(Options{Port: number(ports[0]), remotePort: number(ports[1]), Changed: func(k Key) {
 		s, _ := p.State(k)
 		fmt.Printf("up=%v mtu=%d\n", s.Up, s.MTU)

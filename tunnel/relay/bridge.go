@@ -45,9 +45,11 @@ func (s *socket) receive(handle func(datagram []byte)) error {
 		case err != nil:
 			return fmt.Errorf("receive from WireGuard: %w", err)
 		}
+
 		for i := range messages[:n] {
 			handle(messages[i].Buffers[0][:messages[i].N])
 		}
+
 		if n == len(messages) {
 			messages = growBatch(messages)
 		}
@@ -75,6 +77,7 @@ func (s *socket) send(messages []ipv4.Message) error {
 		}
 		messages = messages[n:]
 	}
+
 	return nil
 }
 
@@ -97,6 +100,7 @@ var errPanic = errors.New("the relay's handler panicked")
 func (b *bridge) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	var wg sync.WaitGroup
 	for _, forward := range []func() error{func() error { return b.queueToStream(ctx) }, b.streamToSocket} {
 		wg.Go(func() {
@@ -105,6 +109,7 @@ func (b *bridge) run(ctx context.Context) error {
 			cancel(forward())
 		})
 	}
+
 	<-ctx.Done()
 	_ = b.stream.Close() // unblocks both goroutines
 	wg.Wait()
@@ -121,18 +126,21 @@ func (b *bridge) queueToStream(ctx context.Context) error {
 			return nil
 		case datagram = <-b.queue.c:
 		}
+
 		for more := true; more; {
 			err := writeFrame(w, datagram)
 			b.queue.free(datagram)
 			if err != nil {
 				return fmt.Errorf("write to relay connection: %w", err)
 			}
+
 			select {
 			case datagram = <-b.queue.c:
 			default:
 				more = false
 			}
 		}
+
 		if err := w.Flush(); err != nil {
 			return fmt.Errorf("write to relay connection: %w", err)
 		}
@@ -156,9 +164,11 @@ func (b *bridge) streamToSocket() error {
 				n++
 			}
 		}
+
 		if err := b.socket.send(messages[:n]); err != nil {
 			return err
 		}
+
 		b.onActivity()
 		if n == len(messages) {
 			messages = growBatch(messages)
@@ -180,11 +190,13 @@ func tuneTCP(c net.Conn) {
 	if !ok {
 		return
 	}
+
 	_ = t.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: tcpUserTimeout, Count: 3})
 	raw, err := t.SyscallConn()
 	if err != nil {
 		return
 	}
+
 	_ = raw.Control(func(fd uintptr) {
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(tcpUserTimeout.Milliseconds()))
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsentBytes)

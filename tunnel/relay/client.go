@@ -61,6 +61,7 @@ func Dial(o Options) (*Client, error) {
 	if o.Log == nil {
 		o.Log = zap.NewNop()
 	}
+
 	return &Client{
 		options: o, recovery: recovery.New(o.Log, "relay"), socket: newSocket(c), queue: newQueue(),
 		reconnect: make(chan struct{}, 1), closed: make(chan struct{}),
@@ -114,10 +115,12 @@ func (c *Client) Run(ctx context.Context) error {
 	defer wg.Wait()
 	defer c.Close()
 	defer cancel()
+
 	wg.Go(func() {
 		defer cancel()
 		_ = c.socket.receive(c.handleDatagram) // returns after Close
 	})
+
 	backoff := initialBackoff
 	for {
 		began := time.Now()
@@ -126,6 +129,7 @@ func (c *Client) Run(ctx context.Context) error {
 		if time.Since(began) > backoffResetAfter {
 			backoff = initialBackoff
 		}
+
 		c.options.Log.Debug("relay is not connected", zap.String("server", c.options.Server), zap.Error(err))
 		select {
 		case <-ctx.Done():
@@ -169,6 +173,7 @@ func (c *Client) dialTCP(ctx context.Context) (net.Conn, error) {
 			return nil, err
 		}
 	}
+
 	if via == nil {
 		return (&net.Dialer{Control: c.checkAddress}).DialContext(ctx, "tcp", c.options.Server)
 	}
@@ -184,12 +189,15 @@ func (c *Client) connect(ctx context.Context) (*tls.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	conn, err := c.dialTCP(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	stream := tls.Client(conn, &tls.Config{
 		// WireGuard authenticates the peer by its key. A verified certificate would only add something that can expire.
 		InsecureSkipVerify: true,
@@ -197,6 +205,7 @@ func (c *Client) connect(ctx context.Context) (*tls.Conn, error) {
 		MinVersion:         tls.VersionTLS13,
 		NextProtos:         []string{Protocol},
 	})
+
 	if err = stream.HandshakeContext(ctx); err == nil && stream.ConnectionState().NegotiatedProtocol != Protocol {
 		err = errors.New("the server does not support the relay protocol")
 	}

@@ -34,6 +34,7 @@ func sinkSocket(t testing.TB) *socket {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = sink.Close() })
+
 	conn, err := net.DialUDP("udp", nil, sink.LocalAddr().(*net.UDPAddr))
 	if err != nil {
 		t.Fatal(err)
@@ -73,6 +74,7 @@ func FuzzBridge(f *testing.F) {
 			want = append(want, rest[:size])
 			rest = rest[size:]
 		}
+
 		b := newTestBridge(&chunkedReader{bytes.NewReader(stream), int(chunk) + 1}, to, recoverytest.Forbid(t), func(datagram []byte) bool {
 			got = append(got, bytes.Clone(datagram))
 			return isForKnownPeer(datagram) || datagram[0]%2 == 0

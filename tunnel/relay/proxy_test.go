@@ -21,10 +21,12 @@ func TestClient_Proxy(t *testing.T) {
 			if name == "only through the proxy" {
 				server = "gateway.invalid:443"
 			}
+
 			client, err := Dial(Options{Server: server, WireGuard: a.listenAddr(), Proxy: func(*url.URL) (*url.URL, error) { return proxy, nil }})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			go func() { _ = client.Run(t.Context()) }()
 			b.addPeer(a, netip.AddrPort{})
 			a.addPeer(b, client.LocalAddr())

@@ -33,6 +33,7 @@ func (q *queue) put(datagram []byte) {
 			return
 		default:
 		}
+
 		select {
 		case oldest := <-q.c:
 			q.dropped.Add(1)

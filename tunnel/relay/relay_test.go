@@ -41,9 +41,11 @@ func newTestDevice(t *testing.T, addr string) *testDevice {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	d := &testDevice{t: t, tun: tuntest.NewChannelTUN(), key: key, addr: netip.MustParseAddr(addr)}
 	d.dev = device.NewDevice(d.tun.TUN(), conn.NewStdNetBind(), device.NewLogger(device.LogLevelSilent, ""))
 	t.Cleanup(d.dev.Close)
+
 	d.set("private_key=%s\nlisten_port=0\n", hex.EncodeToString(key[:]))
 	if err := d.dev.Up(); err != nil {
 		t.Fatal(err)
@@ -92,6 +94,7 @@ func (d *testDevice) pingUntilReceived(other *testDevice) {
 			quiet = true
 		}
 	}
+
 	deadline := time.After(timeout)
 	for {
 		select {
@@ -99,6 +102,7 @@ func (d *testDevice) pingUntilReceived(other *testDevice) {
 		case <-deadline:
 			d.t.Fatal("the device does not accept packets")
 		}
+
 		select {
 		case <-other.tun.Inbound:
 			return
@@ -122,6 +126,7 @@ func startServer(t *testing.T, listen string, target netip.AddrPort) (addr strin
 		}
 		<-time.After(10 * time.Millisecond)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- Server{Target: target}.serve(ctx, l) }()
@@ -146,6 +151,7 @@ func startClient(t *testing.T, server string, wg netip.AddrPort) *Client {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- c.Run(ctx) }()
@@ -185,11 +191,13 @@ func TestClient_RefusesForbiddenAddress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := Dial(Options{Server: "localhost:" + port, WireGuard: a.listenAddr(), Refuse: netip.Addr.IsLoopback})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	if err := c.runConnection(t.Context()); !errors.Is(err, errForbiddenAddress) {
 		t.Errorf("error %v, want %v", err, errForbiddenAddress)
 	}
@@ -204,6 +212,7 @@ func TestRelay_FirstHandshakeWaitsForTheConnection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	addr := l.Addr().String()
 	_ = l.Close() // the server starts later
 	c := startClient(t, addr, a.LocalAddr().(*net.UDPAddr).AddrPort())
@@ -212,11 +221,13 @@ func TestRelay_FirstHandshakeWaitsForTheConnection(t *testing.T) {
 	if _, err := a.WriteToUDPAddrPort(handshake, c.LocalAddr()); err != nil {
 		t.Fatal(err)
 	}
+
 	for deadline := time.Now().Add(timeout); len(c.queue.c) == 0; <-time.After(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the client has not queued the handshake")
 		}
 	}
+
 	_, _ = startServer(t, addr, b.LocalAddr().(*net.UDPAddr).AddrPort())
 	_ = b.SetReadDeadline(time.Now().Add(timeout))
 	got := make([]byte, maxDatagram)
@@ -296,14 +307,17 @@ func TestServer_ClosesOnProtocolViolation(t *testing.T) {
 		_ = stream.Close()
 		t.Error("another protocol was accepted")
 	}
+
 	stream, err := connect(addr, Protocol)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stream.Close()
+
 	if _, err := stream.Write([]byte{0xff, 0xff, 1}); err != nil {
 		t.Fatal(err)
 	}
+
 	_ = stream.SetDeadline(time.Now().Add(authenticationTimeout / 2)) // after authenticationTimeout the server closes it anyway
 	if _, err := stream.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
 		t.Errorf("after an invalid frame length: %v, want a closed connection", err)
@@ -317,34 +331,41 @@ func TestSessionLimiter(t *testing.T) {
 	if a != sourcePrefix(netip.MustParseAddr("2001:db8::ffff:2")) || b != netip.MustParsePrefix("192.0.2.1/32") {
 		t.Errorf("sources %v %v", a, b)
 	}
+
 	for range maxUnauthenticatedPerSource {
 		if !l.tryAcquire(a) {
 			t.Fatal("refused below the limit")
 		}
 	}
+
 	if l.tryAcquire(a) {
 		t.Error("admitted above the limit per source")
 	}
 	if !l.tryAcquire(b) {
 		t.Error("one source blocks another")
 	}
+
 	l.markAuthenticated(a)
 	if !l.tryAcquire(a) {
 		t.Error("an authenticated session still counts for its source")
 	}
+
 	l.release(a, true)
 	l.release(b, false)
 	for range maxUnauthenticatedPerSource {
 		l.release(a, false)
 	}
+
 	if l.sessions != 0 || l.unauthenticated != 0 || len(l.bySource) != 0 {
 		t.Errorf("limiter is not empty: %+v", l)
 	}
+
 	for i := range maxUnauthenticated {
 		if !l.tryAcquire(sourcePrefix(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}))) {
 			t.Fatalf("refused at %d", i)
 		}
 	}
+
 	if l.tryAcquire(b) {
 		t.Error("admitted above the total limit of unauthenticated sessions")
 	}
@@ -359,9 +380,11 @@ func TestFrames_RoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	r := bufio.NewReaderSize(&stream, streamBuffer)
 	buf := make([]byte, maxDatagram)
 	for i, want := range sizes {
@@ -372,6 +395,7 @@ func TestFrames_RoundTrip(t *testing.T) {
 			t.Errorf("after frame %d: waiting %v", i, waiting)
 		}
 	}
+
 	if _, err := readFrame(r, buf); err != io.EOF {
 		t.Errorf("at the end: %v", err)
 	}

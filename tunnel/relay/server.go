@@ -63,15 +63,19 @@ func (s Server) serve(ctx context.Context, l net.Listener) error {
 	if s.Log == nil {
 		s.Log = zap.NewNop()
 	}
+
 	rs := &runningServer{
 		Server: s, recovery: recovery.New(s.Log, "relay"), seed: maphash.MakeSeed(),
 		limiter: sessionLimiter{bySource: map[netip.Prefix]int{}},
 		config:  &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS13, NextProtos: []string{Protocol}},
 	}
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()
+
 	for {
 		c, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -85,6 +89,7 @@ func (s Server) serve(ctx context.Context, l net.Listener) error {
 			}
 			continue
 		}
+
 		from := sourcePrefix(c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr())
 		if !rs.tryAcquire(from) {
 			_ = c.Close()
@@ -121,6 +126,7 @@ func (rs *runningServer) handleConn(ctx context.Context, c net.Conn, from netip.
 		defer rs.mu.Unlock()
 		rs.limiter.release(from, sess.authenticated.Load())
 	}()
+
 	tuneTCP(c)
 	_ = c.SetDeadline(time.Now().Add(authenticationTimeout)) // extended once the session is authenticated
 	stream := tls.Server(c, rs.config)
@@ -130,11 +136,13 @@ func (rs *runningServer) handleConn(ctx context.Context, c net.Conn, from netip.
 	if stream.ConnectionState().NegotiatedProtocol != Protocol {
 		return
 	}
+
 	udp, err := net.DialUDP("udp", rs.localAddr(from), net.UDPAddrFromAddrPort(rs.Target))
 	if err != nil {
 		rs.Log.Warn("relay cannot reach WireGuard", zap.Stringer("target", rs.Target), zap.Error(err))
 		return
 	}
+
 	sess.socket = newSocket(udp)
 	sess.stream = c
 	sess.queue = newQueue()
@@ -159,6 +167,7 @@ func (rs *runningServer) forward(ctx context.Context, sess *session, stream net.
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer sess.socket.Close()
+
 	wg.Go(func() {
 		_ = sess.socket.receive(func(datagram []byte) { // returns when the socket is closed
 			defer rs.recovery.Recover()
@@ -168,6 +177,7 @@ func (rs *runningServer) forward(ctx context.Context, sess *session, stream net.
 			sess.queue.put(datagram)
 		})
 	})
+
 	b := bridge{stream: stream, socket: sess.socket, queue: sess.queue, onActivity: sess.extendDeadline,
 		recovery: rs.recovery, admit: func(datagram []byte) bool {
 			return sess.authenticated.Load() || sess.unauthenticatedBytes.Add(int64(len(datagram))) <= maxUnauthenticatedBytes

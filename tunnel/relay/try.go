@@ -45,6 +45,7 @@ func newUDPTrial(addrs []netip.AddrPort, wireguard *socket) *udpTrial {
 		s, _ := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(a))
 		t.sockets = append(t.sockets, s)
 	}
+
 	for i, s := range t.sockets {
 		if s != nil {
 			t.wg.Go(func() { t.listen(i, wireguard) })
@@ -69,10 +70,12 @@ func (t *udpTrial) send(datagram []byte) bool {
 		_, _ = w.Write(datagram) // best effort
 		return true
 	}
+
 	now := time.Now()
 	if now.Before(t.nextDuplicate) {
 		return false
 	}
+
 	t.nextDuplicate = now.Add(duplicateInterval)
 	for _, s := range t.sockets {
 		if s != nil {
@@ -92,6 +95,7 @@ func (t *udpTrial) listen(i int, wireguard *socket) {
 		case err != nil:
 			continue // for example ICMP port unreachable
 		}
+
 		if isForKnownPeer(buf[:n]) {
 			select {
 			case t.answered <- i:
@@ -112,8 +116,10 @@ func (c *Client) Try(ctx context.Context, addrs []netip.AddrPort) (int, error) {
 		t.close()
 		return 0, errTrialInProgress
 	}
+
 	timer := time.NewTimer(trialTimeout)
 	defer timer.Stop()
+
 	select {
 	case i := <-t.answered:
 		t.winner.Store(t.sockets[i])
@@ -126,6 +132,7 @@ func (c *Client) Try(ctx context.Context, addrs []netip.AddrPort) (int, error) {
 	case <-c.closed:
 	case <-ctx.Done():
 	}
+
 	c.endTrial()
 	return 0, fmt.Errorf("try %v: %w", addrs, errNoAnswer)
 }

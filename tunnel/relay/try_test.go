@@ -22,6 +22,7 @@ func sendPackets(t *testing.T, a, b *testDevice, n int) int {
 	t.Helper()
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
+
 	sent := 0
 	got := 0
 	for deadline := time.After(timeout); ; {
@@ -55,6 +56,7 @@ func TestTry_BlockedUDPLosesNoPackets(t *testing.T) {
 	b.addPeer(a, netip.AddrPort{})
 	a.addPeer(b, c.LocalAddr())
 	a.pingUntilReceived(b)
+
 	done := make(chan error, 1)
 	go func() {
 		_, err := c.Try(t.Context(), []netip.AddrPort{silentPort(t), netip.MustParseAddrPort("127.0.0.1:9")})
@@ -78,6 +80,7 @@ func startReplies(b, a *testDevice) (stop func()) {
 	wg.Go(func() {
 		ticker := time.NewTicker(10 * time.Millisecond)
 		defer ticker.Stop()
+
 		for {
 			select {
 			case <-done:
@@ -88,6 +91,7 @@ func startReplies(b, a *testDevice) (stop func()) {
 			}
 		}
 	})
+
 	return func() {
 		close(done)
 		wg.Wait()
@@ -105,6 +109,7 @@ func TestTry_OpenUDPIsFoundWithoutLoss(t *testing.T) {
 	a.addPeer(b, c.LocalAddr())
 	a.pingUntilReceived(b)
 	b.pingUntilReceived(a)
+
 	found := make(chan int, 1)
 	go func() {
 		i, err := c.Try(t.Context(), []netip.AddrPort{silentPort(t), b.listenAddr()})
@@ -113,6 +118,7 @@ func TestTry_OpenUDPIsFoundWithoutLoss(t *testing.T) {
 		}
 		found <- i
 	}()
+
 	stopReplies := startReplies(b, a)
 	if got := sendPackets(t, a, b, 50); got < 50 {
 		t.Errorf("%d of 50 packets arrived", got)
@@ -120,16 +126,19 @@ func TestTry_OpenUDPIsFoundWithoutLoss(t *testing.T) {
 	if i := <-found; i != 1 {
 		t.Errorf("Try returned address %d, want 1", i)
 	}
+
 	stopReplies()
 	stop() // the relay is not needed now
 	if got := sendPackets(t, a, b, 10); got != 10 {
 		t.Errorf("%d of 10 packets arrived over UDP", got)
 	}
+
 	_, _ = startServer(t, addr, b.listenAddr())
 	c.Renew()
 	if c.trial.Load() != nil {
 		t.Error("the trial outlived Renew")
 	}
+
 	a.pingUntilReceived(b)
 	b.pingUntilReceived(a)
 }
@@ -142,6 +151,7 @@ func TestRenew_Reconnects(t *testing.T) {
 	b.addPeer(a, netip.AddrPort{})
 	a.addPeer(b, c.LocalAddr())
 	a.pingUntilReceived(b)
+
 	before := c.connected.Load()
 	c.Renew()
 	a.pingUntilReceived(b)
@@ -156,6 +166,7 @@ func TestClient_CloseCancelsTry(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		done := make(chan error, 1)
 		go func() {
 			_, err := c.Try(t.Context(), []netip.AddrPort{silentPort(t)})
@@ -163,6 +174,7 @@ func TestClient_CloseCancelsTry(t *testing.T) {
 		}()
 		_ = c.Close()
 		_ = c.Close()
+
 		began := time.Now()
 		if err := <-done; !errors.Is(err, errNoAnswer) {
 			t.Error(err)
@@ -183,6 +195,7 @@ func FuzzReadFrame(f *testing.F) {
 		r := bufio.NewReaderSize(&chunkedReader{source, int(chunk) + 1}, streamBuffer)
 		buf := make([]byte, maxDatagram)
 		var rewritten bytes.Buffer
+
 		w := bufio.NewWriter(&rewritten)
 		for {
 			waiting := hasBufferedFrame(r)
@@ -197,10 +210,12 @@ func FuzzReadFrame(f *testing.F) {
 			if n <= 0 || n > maxDatagram {
 				t.Fatalf("frame of %d bytes", n)
 			}
+
 			if err := writeFrame(w, buf[:n]); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		_ = w.Flush()
 		if !bytes.HasPrefix(stream, rewritten.Bytes()) {
 			t.Fatalf("read % x out of % x", rewritten.Bytes(), stream)

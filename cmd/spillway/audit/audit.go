@@ -87,6 +87,7 @@ func run(ctx context.Context, term console.Terminal, opts options) error {
 	if err != nil {
 		return err
 	}
+
 	failure := r.failure()
 	r.OK = failure == nil
 	if !r.OK {
@@ -106,23 +107,28 @@ func gather(ctx context.Context, opts options) (report, error) {
 	if err := cluster.Probe(ctx, c); err != nil {
 		return report{}, err
 	}
+
 	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	all, err := peerings.List(listCtx, c, opts.peer)
 	if err != nil {
 		return report{}, err
 	}
+
 	r := report{Command: "audit", Context: c.Context, Namespace: opts.namespace, Peers: []peerReport{}, peerings: len(all), ref: c.Ref()}
 	// A Peering whose spec.borrow was removed keeps its virtual node until the pods have left.
 	all = slices.DeleteFunc(all, func(p v1alpha1.Peering) bool { return p.Spec.Borrow == nil && len(p.Status.Nodes) == 0 })
 	if len(all) == 0 {
 		return r, nil
 	}
+
 	in := input{flags: c.Flags}
 	// an auditor may lack the permission to read Leases
 	if alive, reason, err := cluster.ControllerAlive(ctx, c, false); err == nil && !alive {
 		in.controllerDown = reason
 	}
+
 	for i := range all {
 		in.peering = &all[i]
 		if in.configMap, in.found, err = readInventory(ctx, c, all[i].Name); err != nil {
@@ -130,8 +136,10 @@ func gather(ctx context.Context, opts options) (report, error) {
 		}
 		r.Peers = append(r.Peers, reportPeer(in, opts.namespace))
 	}
+
 	ctx, cancel = context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
+
 	restrictions, err := peerings.ReadRestrictions(ctx, c, opts.namespace)
 	r.addRestrictions(restrictions)
 	return r, err
@@ -141,6 +149,7 @@ func gather(ctx context.Context, opts options) (report, error) {
 func readInventory(ctx context.Context, c *cluster.Cluster, peer string) (data map[string]string, found bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	name := v1alpha1.InventoryPrefix + peer
 	configMap, err := c.Kube.CoreV1().ConfigMaps(v1alpha1.SystemNamespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {

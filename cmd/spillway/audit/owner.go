@@ -19,8 +19,10 @@ func gatherAsOwner(ctx context.Context, opts options, denied error) (report, err
 	if err != nil {
 		return report{}, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
+
 	live := c.Read(ctx)
 	known := podview.ReadCluster(live)
 	pods, allowed := live.Pods(opts.namespace)
@@ -30,6 +32,7 @@ func gatherAsOwner(ctx context.Context, opts options, denied error) (report, err
 	if !allowed {
 		return report{}, denied
 	}
+
 	r := report{Command: "audit", Context: c.Context, Namespace: opts.namespace, Peers: []peerReport{}, Forbidden: true, ref: c.Ref()}
 	r.Places = slices.DeleteFunc(known.Places(pods), func(p podview.Place) bool { return opts.peer != "" && p.Peer != opts.peer })
 	restrictions, err := peerings.ReadRestrictions(ctx, c, opts.namespace)

@@ -53,9 +53,11 @@ func (r *report) addRestrictions(found peerings.Restrictions) {
 			listed[ns.Namespace] = true
 		}
 	}
+
 	for _, m := range r.Mistakes {
 		listed[m.Namespace] = true
 	}
+
 	for _, ns := range cluster.Pointers(found.Namespaces) {
 		if listed[ns.Name] || metav1.HasLabel(ns.ObjectMeta, v1alpha1.LabelOffload) || metav1.HasAnnotation(ns.ObjectMeta, residency.Annotation) {
 			r.Rules = append(r.Rules, namespaceRule{ns.Name, residency.Describe(ns)})
@@ -131,17 +133,20 @@ func reportPeer(in input, namespace string) peerReport {
 		r.Inventory = stateStale
 		r.warn(action, "the inventory of %s may be stale, because %s", inventory.ChangedAt.UTC().Format(time.RFC3339), reason)
 	}
+
 	r.ChangedAt = console.TimeOf(inventory.ChangedAt)
 	for _, ns := range inventory.Namespaces {
 		if namespace == "" || ns.Namespace == namespace {
 			r.addNamespace(in, ns)
 		}
 	}
+
 	if inventory.Omitted > 0 && (namespace == "" || len(r.Namespaces) == 0) {
 		r.Omitted = inventory.Omitted
 		r.warn("The provider's administrator can list them: they have the label "+v1alpha1.LabelOrigin,
 			"the inventory is full and omits %s; those with violations are omitted last", console.Plural(r.Omitted, "namespace"))
 	}
+
 	// The Peering's status may list violations that a missing, stale or truncated inventory lacks.
 	for _, v := range p.Status.Violations {
 		listed := slices.ContainsFunc(r.Violations, func(have violation) bool { return have.Namespace == v.Namespace })
@@ -183,6 +188,7 @@ func (in input) staleReason() (reason, action string) {
 		return "no controller is running (" + in.controllerDown + ")", "Check its pods: " +
 			in.flags.Kubectl("-n", v1alpha1.SystemNamespace, "get pods")
 	}
+
 	for _, conditionType := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady} {
 		c := meta.FindStatusCondition(p.Status.Conditions, conditionType)
 		if c != nil && c.Status != metav1.ConditionTrue &&
@@ -191,6 +197,7 @@ func (in input) staleReason() (reason, action string) {
 				c.Reason), "For the cause and its fix: " + in.flags.Spillway("status", "peering/"+p.Name)
 		}
 	}
+
 	if in.isOlderController() {
 		return "the controller version does not support inventories", "Upgrade it: " + in.flags.Spillway("upgrade")
 	}
@@ -221,6 +228,7 @@ func (in input) remedy(namespace string, kind residency.Kind) string {
 	if kind == residency.Namespace { // the rule is invalid
 		return "Correct its label or annotation: " + in.flags.Kubectl("edit namespace", namespace)
 	}
+
 	pods := in.flags.Kubectl("-n", namespace, "get pods -o wide")
 	if nodes := in.peering.Status.Nodes; len(nodes) == 1 {
 		pods = in.flags.Kubectl("-n", namespace, "get pods --field-selector", "spec.nodeName="+nodes[0].Name)
@@ -239,6 +247,7 @@ func (r report) failure() error {
 			unknown = append(unknown, p.Name)
 		}
 	}
+
 	var problems []string
 	if len(violating) > 0 {
 		problems = append(problems, "data residency rules are violated in "+console.JoinNames(violating, 5))
@@ -252,6 +261,7 @@ func (r report) failure() error {
 	if len(unknown) > 0 {
 		problems = append(problems, "the audit is incomplete for "+console.JoinNames(unknown, 5))
 	}
+
 	if len(problems) == 0 {
 		return nil
 	}

@@ -19,6 +19,7 @@ func TestReport_InventoryState(t *testing.T) {
 			in.peering.Status.Conditions = []metav1.Condition{{Type: conditionType, Status: status, Reason: reason}}
 		}
 	}
+
 	const shop = `{"changedAt":"2026-01-02T03:04:05Z","omitted":%d,"namespaces":[{"namespace":"shop","objects":{"pod":1}}]}`
 	for name, test := range map[string]struct {
 		change    func(*input)
@@ -66,6 +67,7 @@ func TestReport_InventoryState(t *testing.T) {
 			p.Status.OpenServices = v1alpha1.OpenServicesAllowed
 			in := input{peering: p, found: true, configMap: map[string]string{residency.InventoryKey: fmt.Sprintf(shop, 0)}}
 			test.change(&in)
+
 			r := report{Namespace: test.namespace, Peers: []peerReport{reportPeer(in, test.namespace)}, peerings: 1}
 			r.OK = r.failure() == nil
 			var out strings.Builder

@@ -27,10 +27,12 @@ func (r report) print(w io.Writer, opts options) error {
 			cmp.Or(opts.peer, "any peer"))
 		return nil
 	}
+
 	var table strings.Builder
 	if err := r.printTable(&table, opts.format == console.FormatWide); err != nil {
 		return err
 	}
+
 	paragraphs := []string{table.String()}
 	for _, p := range r.Peers {
 		if len(p.Namespaces)+len(p.Warnings)+len(p.Violations) == 0 {
@@ -40,16 +42,19 @@ func (r report) print(w io.Writer, opts options) error {
 			}
 			paragraphs = append(paragraphs, fmt.Sprintf("%s is in peer %s.\n", what, p.Name))
 		}
+
 		for _, warning := range p.Warnings {
 			paragraphs = append(paragraphs,
 				fmt.Sprintf("%s: %s\n  → %s\n", p.Name, console.Sentence(oneLine(warning.Message)), console.Sentence(warning.Action)))
 		}
 		paragraphs = append(paragraphs, p.describeViolations()...)
 	}
+
 	paragraphs = append(paragraphs, r.describeRules()...)
 	if r.OK && table.Len() > 0 {
 		paragraphs = append(paragraphs, "No data residency rule is violated.\n")
 	}
+
 	_, err := fmt.Fprint(w, strings.Join(slices.DeleteFunc(paragraphs, func(text string) bool { return text == "" }), "\n"))
 	return err
 }
@@ -66,9 +71,11 @@ func (r report) describeRules() (paragraphs []string) {
 		_ = table.Flush() // a strings.Builder does not fail
 		paragraphs = append(paragraphs, text.String())
 	}
+
 	for _, m := range r.Mistakes {
 		paragraphs = append(paragraphs, fmt.Sprintf("%s\n  → %s\n", console.Sentence(m.Message), m.Action))
 	}
+
 	for _, kind := range r.Unchecked {
 		paragraphs = append(paragraphs, fmt.Sprintf("You may not list %ss, so their labels and annotations were not checked.\n", kind))
 	}
@@ -80,15 +87,18 @@ func (r report) printTable(w io.Writer, wide bool) error {
 	if !slices.ContainsFunc(r.Peers, func(p peerReport) bool { return len(p.Namespaces) > 0 }) {
 		return nil
 	}
+
 	kinds := r.kinds()
 	header := []string{"PEER", "NAMESPACE"}
 	for _, kind := range kinds {
 		header = append(header, heading(kind))
 	}
+
 	header = append(header, "VIOLATIONS")
 	if wide {
 		header = append(header, "REMOTE NAMESPACE")
 	}
+
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, strings.Join(header, "\t"))
 	for _, p := range r.Peers {
@@ -96,6 +106,7 @@ func (r report) printTable(w io.Writer, wide bool) error {
 		for _, v := range p.Violations {
 			violations[v.Namespace] += v.Count
 		}
+
 		for _, ns := range p.Namespaces {
 			cells := []string{p.Name, oneLine(ns.Namespace)}
 			for _, kind := range kinds {
@@ -108,6 +119,7 @@ func (r report) printTable(w io.Writer, wide bool) error {
 			fmt.Fprintln(table, strings.Join(cells, "\t"))
 		}
 	}
+
 	return table.Flush()
 }
 
@@ -124,6 +136,7 @@ func (r report) kinds() []residency.Kind {
 			}
 		}
 	}
+
 	slices.Sort(kinds[fixed:])
 	return kinds
 }
@@ -139,6 +152,7 @@ func heading(kind residency.Kind) string {
 	case residency.PersistentVolumeClaim:
 		return "PVCS"
 	}
+
 	return strings.ToUpper(oneLine(string(kind))) + "S"
 }
 
@@ -152,6 +166,7 @@ func (p peerReport) describeViolations() []string {
 		if objects[headline] == nil {
 			headlines = append(headlines, headline)
 		}
+
 		line := fmt.Sprintf("%s (%d)", v.Kind, v.Count)
 		if len(v.Names) > 0 {
 			line += ": " + strings.Join(v.Names, ", ")
@@ -159,11 +174,13 @@ func (p peerReport) describeViolations() []string {
 				line += fmt.Sprintf(" and %d more", more)
 			}
 		}
+
 		objects[headline] = append(objects[headline], oneLine(line))
 		if action := "→ " + console.Sentence(oneLine(v.Action)); !slices.Contains(actions[headline], action) {
 			actions[headline] = append(actions[headline], action)
 		}
 	}
+
 	var paragraphs []string
 	for _, headline := range headlines {
 		paragraphs = append(paragraphs, strings.Join(slices.Concat([]string{headline}, objects[headline], actions[headline]), "\n  ")+"\n")

@@ -102,6 +102,7 @@ func (o *options) validate() error {
 			return err
 		}
 	}
+
 	switch {
 	case o.duration < 100*time.Millisecond || o.duration > time.Minute:
 		return console.Usagef("Use a duration from 100ms to 1m.", "--duration %s is out of range", o.duration)
@@ -110,6 +111,7 @@ func (o *options) validate() error {
 	case o.timeout <= 0:
 		return console.Usagef("Use a duration like 60s or 2m.", "--timeout %s must be positive", o.timeout)
 	}
+
 	return console.CheckFormat(o.format, formatTable, console.FormatJSON, console.FormatYAML)
 }
 
@@ -125,6 +127,7 @@ type runner struct {
 func runBench(ctx context.Context, term console.Terminal, opts options) error {
 	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
+
 	r := &runner{opts: opts, steps: console.NewSteps(term, opts.format), result: Result{Command: "bench network"}}
 	err := r.run(ctx)
 	format := opts.format
@@ -149,6 +152,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 	if r.home, err = cluster.Open(r.opts.local, "consumer"); err != nil {
 		return err
 	}
+
 	var peering *v1alpha1.Peering
 	err = r.steps.Run("the Peering exists", func() (result string, err error) {
 		peering, err = r.findPeering(ctx)
@@ -170,6 +174,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 			err = cleanupErr
 		}
 	}()
+
 	err = r.steps.Run("temporary namespace", func() (result string, err error) {
 		r.fixture, err = NewFixture(ctx, r.home, peering, r.opts.image, r.steps)
 		r.result.Image = r.fixture.image
@@ -186,16 +191,19 @@ func (r *runner) findPeering(ctx context.Context) (*v1alpha1.Peering, error) {
 	if err := cluster.Probe(ctx, r.home); err != nil {
 		return nil, err
 	}
+
 	permissions := []cluster.Permission{{Verb: "create", Resource: "namespaces"},
 		{Verb: "delete", Resource: "namespaces"}, {Verb: "create", Resource: "pods"},
 		{Verb: "watch", Resource: "pods"}}
 	if err := cluster.CheckPermissions(ctx, r.home, permissions); err != nil {
 		return nil, err
 	}
+
 	peerings, err := peerings.List(ctx, r.home, r.opts.name)
 	if err != nil {
 		return nil, err
 	}
+
 	peering, err := pickBorrowing(r.home, peerings)
 	if err != nil {
 		return nil, err
@@ -211,6 +219,7 @@ func pickBorrowing(c *cluster.Cluster, all []v1alpha1.Peering) (*v1alpha1.Peerin
 			found = append(found, p)
 		}
 	}
+
 	switch {
 	case len(found) == 1:
 		return &found[0], nil
@@ -244,6 +253,7 @@ func (r *runner) measure(ctx context.Context) error {
 			return err
 		}
 	}
+
 	node := ""
 	for _, run := range []struct {
 		server string
@@ -256,16 +266,19 @@ func (r *runner) measure(ctx context.Context) error {
 			if err != nil {
 				return "", err
 			}
+
 			address, err := podIP(pod)
 			if err != nil {
 				return "", err
 			}
+
 			server.Server = pod.Spec.NodeName
 			args := []string{"--duration", r.opts.duration.String(), "--count", fmt.Sprint(r.opts.count)}
 			got, client, err := r.fixture.measure(ctx, podOptions{name: run.server + "-client", args: args, node: node}, address)
 			if err != nil {
 				return "", err
 			}
+
 			node = client.Spec.NodeName
 			server.Client = node
 			server.Measurements = got
@@ -276,6 +289,7 @@ func (r *runner) measure(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -285,6 +299,7 @@ func (r Result) print(w io.Writer) error {
 		r.Tunnel.Client, r.Tunnel.Server, r.Beside.Server)
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "\tTUNNEL\tBESIDE\tRATIO")
+
 	for _, line := range []struct {
 		name   string
 		get    func(*measurement) float64
@@ -307,6 +322,7 @@ func (r Result) print(w io.Writer) error {
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", line.name, line.format(a), line.format(b), ratio)
 	}
+
 	return table.Flush()
 }
 

@@ -59,6 +59,7 @@ func NewFixture(ctx context.Context, c *cluster.Cluster, peering *v1alpha1.Peeri
 		}
 		f.image = found
 	}
+
 	created, err := c.Kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 		Name: NamespacePrefix + fmt.Sprintf("%x", time.Now().UnixNano()&0xffffffff),
 		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled,
@@ -67,6 +68,7 @@ func NewFixture(ctx context.Context, c *cluster.Cluster, peering *v1alpha1.Peeri
 	if err != nil {
 		return f, cluster.WrapError(c, "create a temporary namespace", err)
 	}
+
 	f.namespace = created.Name
 	return f, nil
 }
@@ -78,17 +80,21 @@ func findImage(ctx context.Context, c *cluster.Cluster) (string, error) {
 	if err != nil {
 		return "", cluster.WrapError(c, "list Deployments of "+v1alpha1.SystemNamespace, err)
 	}
+
 	daemonSets, err := apps.DaemonSets(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return "", cluster.WrapError(c, "list DaemonSets of "+v1alpha1.SystemNamespace, err)
 	}
+
 	var specs []corev1.PodSpec
 	for i := range deployments.Items {
 		specs = append(specs, deployments.Items[i].Spec.Template.Spec)
 	}
+
 	for i := range daemonSets.Items {
 		specs = append(specs, daemonSets.Items[i].Spec.Template.Spec)
 	}
+
 	for _, spec := range specs {
 		for _, container := range spec.Containers {
 			if strings.Contains(container.Image, "spillwayd") {
@@ -96,6 +102,7 @@ func findImage(ctx context.Context, c *cluster.Cluster) (string, error) {
 			}
 		}
 	}
+
 	p := console.Problemf("Specify one with --image; its entry point must take the arguments of spillwayd, such as netbench serve.",
 		"no Deployment or DaemonSet in namespace %s of %s uses a spillwayd image", v1alpha1.SystemNamespace, c.Title())
 	p.Cause = errNoImage
@@ -124,6 +131,7 @@ func (f *Fixture) newPod(opts podOptions) *corev1.Pod {
 	deadline := int64(900)
 	grace := int64(1)
 	labels := map[string]string{v1alpha1.LabelBench: opts.name, cluster.LabelManagedBy: cluster.ManagedBy}
+
 	spec := corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, ActiveDeadlineSeconds: &deadline, TerminationGracePeriodSeconds: &grace,
 		AutomountServiceAccountToken: &no, EnableServiceLinks: &no,
@@ -137,6 +145,7 @@ func (f *Fixture) newPod(opts podOptions) *corev1.Pod {
 		}},
 		Affinity: &corev1.Affinity{},
 	}
+
 	switch {
 	case opts.remote:
 		spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: f.peering.Name}
@@ -155,6 +164,7 @@ func (f *Fixture) newPod(opts podOptions) *corev1.Pod {
 				LabelSelector: &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelBench: localServer}}},
 		}}}
 	}
+
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: opts.name, Namespace: f.namespace, Labels: labels}, Spec: spec}
 }
 
@@ -186,16 +196,19 @@ func (f *Fixture) measure(ctx context.Context, opts podOptions, address netip.Ad
 	if err := f.createPod(ctx, opts); err != nil {
 		return netbench.Measurements{}, nil, err
 	}
+
 	pod, err := f.waitForPod(ctx, opts.name, podstatus.IsTerminal)
 	if err != nil {
 		return netbench.Measurements{}, pod, err
 	}
+
 	message := ""
 	for _, status := range pod.Status.ContainerStatuses {
 		if status.State.Terminated != nil {
 			message = strings.TrimSpace(status.State.Terminated.Message)
 		}
 	}
+
 	var result netbench.Measurements
 	if pod.Status.Phase != corev1.PodSucceeded || json.Unmarshal([]byte(message), &result) != nil {
 		return netbench.Measurements{}, pod, console.Problemf("Check the tunnel: "+
@@ -224,6 +237,7 @@ func (f *Fixture) waitForPod(ctx context.Context, name string, done func(*corev1
 		return last, console.Problemf("Fix the cause, or increase --timeout.", "timed out waiting for pod %s; it is %s",
 			name, describeStatus(last))
 	}
+
 	return last, cluster.WrapError(f.home, "watch pod "+name, err)
 }
 
@@ -233,11 +247,13 @@ func describeStatus(pod *corev1.Pod) string {
 	if text == "" {
 		text = string(corev1.PodPending)
 	}
+
 	for _, c := range pod.Status.Conditions {
 		if c.Status == corev1.ConditionFalse && c.Message != "" && !podstatus.IsTerminal(pod) {
 			return text + ": " + c.Message
 		}
 	}
+
 	for _, status := range pod.Status.ContainerStatuses {
 		if waiting := status.State.Waiting; waiting != nil && waiting.Reason != "" {
 			return strings.TrimSuffix(text+": "+waiting.Reason+" "+waiting.Message, " ")
@@ -251,8 +267,10 @@ func (f *Fixture) Cleanup(ctx context.Context) error {
 	if f.namespace == "" {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
+
 	command := f.home.Ref().Kubectl("delete namespace", f.namespace)
 	// Delete the pods first, so that they terminate gracefully without waiting for the namespace controller.
 	pods := f.home.Kube.CoreV1().Pods(f.namespace)
@@ -262,11 +280,13 @@ func (f *Fixture) Cleanup(ctx context.Context) error {
 			_ = pods.Delete(ctx, list.Items[i].Name, metav1.DeleteOptions{})
 		}
 	}
+
 	err := f.home.Kube.CoreV1().Namespaces().Delete(ctx, f.namespace, metav1.DeleteOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return console.Problemf("Delete it manually: "+command, "the temporary namespace %s could not be deleted: %s",
 			f.namespace, cluster.StatusMessage(err))
 	}
+
 	err = cluster.WatchUntil(ctx, namespaceSource(f.home), cluster.ByName(f.namespace),
 		func(found map[string]*corev1.Namespace) bool { return len(found) == 0 })
 	if err != nil {
@@ -295,6 +315,7 @@ func aliasInPeer(p *v1alpha1.Peering, local netip.Addr) netip.Addr {
 	if remote == nil {
 		return local
 	}
+
 	for _, alias := range remote.Aliases {
 		from, errFrom := netip.ParsePrefix(alias.Range)
 		to, errTo := netip.ParsePrefix(alias.As)
@@ -305,6 +326,7 @@ func aliasInPeer(p *v1alpha1.Peering, local netip.Addr) netip.Addr {
 			return mapped
 		}
 	}
+
 	return local
 }
 
@@ -313,12 +335,14 @@ func (f *Fixture) CheckConnectivity(ctx context.Context) *Connectivity {
 	if err := f.createService(ctx); err != nil {
 		return &Connectivity{SetupError: err.Error()}
 	}
+
 	serverIPs := map[string]netip.Addr{}
 	for _, name := range []string{localServer, remoteServer} {
 		if err := f.createPod(ctx, podOptions{name: name, args: []string{"serve"}, remote: name == remoteServer}); err != nil {
 			return &Connectivity{SetupError: err.Error()}
 		}
 	}
+
 	for _, name := range []string{localServer, remoteServer} {
 		pod, err := f.waitForRunning(ctx, name)
 		if err == nil {
@@ -328,12 +352,14 @@ func (f *Fixture) CheckConnectivity(ctx context.Context) *Connectivity {
 			return &Connectivity{SetupError: err.Error()}
 		}
 	}
+
 	result := &Connectivity{}
 	shortRun := []string{"--duration", "0s", "--count", "20", "--wait", "15s", "--timeout", "40s"}
 	mapped, _, err := f.measure(ctx, podOptions{name: "near-client", args: shortRun}, serverIPs[remoteServer])
 	if err != nil {
 		result.OutboundError = err.Error()
 	}
+
 	result.OutboundRTTMicros = mapped.TCP.MedianMicros
 	if _, _, err := f.measure(ctx, podOptions{name: "far-client", args: shortRun, remote: true},
 		aliasInPeer(f.peering, serverIPs[localServer])); err != nil {

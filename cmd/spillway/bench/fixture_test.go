@@ -16,6 +16,7 @@ func TestFixture_PodPlacement(t *testing.T) {
 		remote.Tolerations[0].Key != v1alpha1.TaintVirtualNode {
 		t.Errorf("remote pod: %+v", remote)
 	}
+
 	local := f.newPod(podOptions{name: "near"}).Spec
 	if len(local.Tolerations) != 0 || local.Affinity.PodAntiAffinity == nil {
 		t.Errorf("local pod: %+v", local)
@@ -23,6 +24,7 @@ func TestFixture_PodPlacement(t *testing.T) {
 	if same := f.newPod(podOptions{name: "same", node: "w"}).Spec; same.Affinity.NodeAffinity == nil || same.NodeName != "" {
 		t.Errorf("pod for a node: %+v", same)
 	}
+
 	f.peering.Spec.Borrow = &v1alpha1.Borrow{Pools: []v1alpha1.BorrowedPool{{Name: "cpu"}, {Name: "gpu"}}}
 	if got := f.newPod(podOptions{name: "far", remote: true}).Spec.Tolerations; len(got) != 2 || got[1].Key != v1alpha1.TaintPool {
 		t.Errorf("tolerations for a peer with pools: %+v", got)

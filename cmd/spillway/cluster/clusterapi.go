@@ -41,22 +41,27 @@ func OpenRemote(ctx context.Context, ref KubeconfigRef, role string) (*Cluster, 
 	if ref.Cluster == "" && ref.ManagementContext == "" {
 		return Open(ref, role)
 	}
+
 	namespace, name, err := parseClusterAPIRef(ref)
 	if err != nil {
 		return nil, err
 	}
+
 	management, namespace, err := OpenWithNamespace(KubeconfigRef{Kubeconfig: ref.Kubeconfig, Context: ref.ManagementContext, As: ref.As}, namespace)
 	if err != nil {
 		return nil, err
 	}
+
 	management.Role = "management cluster"
 	ref.Cluster = namespace + "/" + name
 	ref.ManagementContext = management.Context
 	ctx, cancel := context.WithTimeout(ctx, 2*RequestTimeout)
 	defer cancel()
+
 	if err := requireControlPlane(ctx, management, namespace, name); err != nil {
 		return nil, err
 	}
+
 	raw, err := readKubeconfigSecret(ctx, management, namespace, name)
 	if err != nil {
 		return nil, err
@@ -73,6 +78,7 @@ func parseClusterAPIRef(ref KubeconfigRef) (namespace, name string, err error) {
 		return "", "", console.Usagef("Use one of them. --management-context selects the cluster that has the Cluster.",
 			"--remote-cluster and --remote-context both name the other cluster")
 	}
+
 	namespace, name, qualified := strings.Cut(ref.Cluster, "/")
 	if !qualified {
 		namespace = ""
@@ -109,6 +115,7 @@ func requireControlPlane(ctx context.Context, management *Cluster, namespace, na
 		if apierrors.IsNotFound(err) {
 			continue
 		}
+
 		var object struct {
 			Status clusterAPIStatus `json:"status"`
 		}
@@ -118,13 +125,16 @@ func requireControlPlane(ctx context.Context, management *Cluster, namespace, na
 		if err != nil || object.Status.isControlPlaneReady() {
 			return WrapError(management, "read Cluster "+namespace+"/"+name, err)
 		}
+
 		return console.Problemf("Wait for it, and try again. For details: "+management.Ref().Kubectl("-n", namespace, "describe", resource, name),
 			"the control plane of Cluster %s/%s is not ready", namespace, name)
 	}
+
 	if _, err := management.Get(ctx, "/apis/"+clusterAPIGroup); apierrors.IsNotFound(err) {
 		return console.Problemf("Name the management cluster with --management-context.",
 			"Cluster API is not installed in %s", management.Title())
 	}
+
 	return console.Problemf("To list the Clusters: "+management.Ref().Kubectl("get", resource, "-A"),
 		"%s has no Cluster %s/%s", management.Title(), namespace, name)
 }
@@ -139,6 +149,7 @@ func readKubeconfigSecret(ctx context.Context, management *Cluster, namespace, n
 	if err != nil {
 		return nil, WrapError(management, "read "+title, err)
 	}
+
 	raw, problem := parseUntrustedKubeconfig(secret.Data[kubeconfigSecretKey], name)
 	if problem != "" {
 		return nil, console.Problemf("Use a kubeconfig that you trust instead, with --remote-kubeconfig or --remote-context.",
@@ -159,10 +170,12 @@ func parseUntrustedKubeconfig(data []byte, name string) (raw *clientcmdapi.Confi
 	case all.CurrentContext == "" && len(all.Contexts) == 1:
 		all.CurrentContext = slices.Collect(maps.Keys(all.Contexts))[0]
 	}
+
 	current := all.Contexts[all.CurrentContext]
 	if current == nil || all.Clusters[current.Cluster] == nil || all.AuthInfos[current.AuthInfo] == nil {
 		return nil, "has no current context with a cluster and a user"
 	}
+
 	server := all.Clusters[current.Cluster]
 	user := all.AuthInfos[current.AuthInfo]
 	// Anyone who can write the Secret could otherwise run a program as the user, or receive the user's files.
@@ -176,6 +189,7 @@ func parseUntrustedKubeconfig(data []byte, name string) (raw *clientcmdapi.Confi
 	case !strings.HasPrefix(server.Server, "https://"):
 		return nil, "has a server that is not an https URL"
 	}
+
 	raw = clientcmdapi.NewConfig()
 	raw.Clusters[name] = server
 	raw.AuthInfos[name] = user
@@ -193,6 +207,7 @@ func (r KubeconfigRef) withKubeconfigFile(command string) string {
 	if r.Cluster == "" {
 		return command
 	}
+
 	words := []string{"clusterctl get kubeconfig", r.Cluster}
 	if namespace, name, qualified := strings.Cut(r.Cluster, "/"); qualified {
 		words = []string{words[0], name, "-n", namespace}
@@ -203,6 +218,7 @@ func (r KubeconfigRef) withKubeconfigFile(command string) string {
 	if r.Kubeconfig != "" {
 		words = append(words, "--kubeconfig", shellQuote(r.Kubeconfig))
 	}
+
 	return strings.Join(append(words, ">", r.kubeconfigFile(), "&&", command), " ")
 }
 

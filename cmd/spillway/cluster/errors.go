@@ -40,6 +40,7 @@ func WrapError(c *Cluster, operation string, err error) error {
 	default:
 		p = console.Problemf("", "cannot %s in %s: %s", operation, c.Title(), StatusMessage(err))
 	}
+
 	p.Cause = err
 	return p
 }

@@ -23,6 +23,7 @@ func TestWrapError(t *testing.T) {
 		"canceled": {context.Canceled, "interrupted while trying to list nodes"},
 		"other":    {errors.New("teapot"), `cannot list nodes in the provider (context "cloud"): teapot.`},
 	}
+
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			got := WrapError(c, "list nodes", test.err)

@@ -20,6 +20,7 @@ func inClusterKubeconfig(config func() (*rest.Config, error)) *clientcmdapi.Conf
 	if err != nil {
 		return nil
 	}
+
 	namespace, _ := os.ReadFile(namespaceFile) // empty means the default namespace
 	raw := clientcmdapi.NewConfig()
 	raw.Clusters[inClusterContext] = &clientcmdapi.Cluster{Server: restConfig.Host, CertificateAuthority: restConfig.CAFile}

@@ -16,6 +16,7 @@ func TestInClusterKubeconfig(t *testing.T) {
 	if err := os.WriteFile(token, []byte("t"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	raw := inClusterKubeconfig(func() (*rest.Config, error) {
 		return &rest.Config{Host: "https://10.96.0.1:443", BearerTokenFile: token, TLSClientConfig: rest.TLSClientConfig{CAFile: ""}}, nil
 	})
@@ -38,6 +39,7 @@ func TestDetectLoginProxy(t *testing.T) {
 			}
 		})
 	}
+
 	if detectLoginProxy(&clientcmdapi.Cluster{Server: "https://teleport.example:443",
 		TLSServerName: "kube-teleport-proxy-alpn.teleport.example"}) == "" {
 		t.Error("Teleport is not recognized")

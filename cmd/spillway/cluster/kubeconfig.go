@@ -97,6 +97,7 @@ func Load(path string) (*clientcmdapi.Config, error) {
 	if path == "" {
 		searched = strings.Join(rules.GetLoadingPrecedence(), string(os.PathListSeparator))
 	}
+
 	raw, err := rules.Load()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -111,6 +112,7 @@ func Load(path string) (*clientcmdapi.Config, error) {
 	case len(raw.Contexts) == 0:
 		return nil, console.Problemf("Specify one with --kubeconfig.", "there is no kubeconfig with contexts at %s", searched)
 	}
+
 	return raw, nil
 }
 
@@ -163,17 +165,20 @@ func OpenContext(raw *clientcmdapi.Config, ref KubeconfigRef, role string) (*Clu
 	if err != nil {
 		return nil, err
 	}
+
 	files := clientcmd.NewDefaultClientConfigLoadingRules() // where an auth provider saves a refreshed token
 	files.ExplicitPath = ref.Kubeconfig
 	config, err := clientcmd.NewNonInteractiveClientConfig(*raw, name, &clientcmd.ConfigOverrides{AuthInfo: ref.As.authInfo()}, files).ClientConfig()
 	if err != nil {
 		return nil, console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
 	}
+
 	entry := raw.Clusters[raw.Contexts[name].Cluster]
 	ca, err := caBundle(entry)
 	if err != nil {
 		return nil, console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
 	}
+
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return loggingTransport{next} })
 	c := &Cluster{Role: role, Context: name, Flags: ref, Server: entry.Server, CABundle: ca,
 		Insecure: entry.InsecureSkipTLSVerify, Clock: &Clock{}}
@@ -243,6 +248,7 @@ func (c *Cluster) createClients(config *rest.Config) error {
 	if err != nil {
 		return console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", c.Context, err)
 	}
+
 	return nil
 }
 
@@ -267,6 +273,7 @@ func MatchContexts(raw *clientcmdapi.Config, server string, ca []byte) (byServer
 		if !ok {
 			continue
 		}
+
 		bundle, _ := caBundle(entry) // an unreadable file matches no CA; OpenContext reports it
 		sameServer := SameServer(entry.Server, server)
 		sameCA := SharesCA(bundle, ca)
@@ -279,6 +286,7 @@ func MatchContexts(raw *clientcmdapi.Config, server string, ca []byte) (byServer
 			byCA = append(byCA, name)
 		}
 	}
+
 	return append(both, byServer...), byCA
 }
 
@@ -302,12 +310,14 @@ func SameServer(ref, b string) bool {
 	if errA != nil || errB != nil || ua.Host == "" {
 		return ref == b
 	}
+
 	port := func(u *url.URL) string {
 		if u.Port() == "" && u.Scheme == "https" {
 			return "443"
 		}
 		return u.Port()
 	}
+
 	return ua.Scheme == ub.Scheme && strings.EqualFold(ua.Hostname(), ub.Hostname()) && port(ua) == port(ub) &&
 		strings.TrimSuffix(ua.Path, "/") == strings.TrimSuffix(ub.Path, "/")
 }

@@ -36,10 +36,12 @@ func TestContextsOf(t *testing.T) {
 		}
 		return text
 	}
+
 	file := filepath.Join(t.TempDir(), "ca.crt")
 	if err := os.WriteFile(file, bundle("file"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	raw := clientcmdapi.NewConfig()
 	raw.Clusters = map[string]*clientcmdapi.Cluster{
 		"inline":    {Server: "https://inline", CertificateAuthorityData: bundle("inline")},
@@ -50,9 +52,11 @@ func TestContextsOf(t *testing.T) {
 		"bastion-1": {Server: "https://private", CertificateAuthorityData: bundle("one")},
 		"bastion-2": {Server: "https://private", CertificateAuthorityData: bundle("two")},
 	}
+
 	for name := range raw.Clusters {
 		raw.Contexts[name] = &clientcmdapi.Context{Cluster: name}
 	}
+
 	raw.Contexts["broken"] = &clientcmdapi.Context{Cluster: "missing"}
 	for name, row := range map[string]struct {
 		server string

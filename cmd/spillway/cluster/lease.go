@@ -30,11 +30,13 @@ const (
 func ControllerAlive(ctx context.Context, c *Cluster, wait bool) (alive bool, reason string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
+
 	err = WatchUntil(ctx, leaseSource(c), ByName(v1alpha1.ControllerLease), func(leases map[string]*coordinationv1.Lease) bool {
 		lease := leases[leaseName().String()]
 		alive, reason = CheckLease(lease, c.Clock.Now())
 		return alive || !wait || !renewedRecently(lease, c.Clock.Now())
 	})
+
 	requestFailed := err != nil && !errors.Is(err, context.DeadlineExceeded)
 	if requestFailed || (reason == "" && !alive) {
 		return false, "", WrapError(c, fmt.Sprintf("read the Lease %s", leaseName()), err)
@@ -60,10 +62,12 @@ func CheckLease(lease *coordinationv1.Lease, now time.Time) (alive bool, reason 
 	case lease.Spec.HolderIdentity != nil && *lease.Spec.HolderIdentity == "":
 		return false, fmt.Sprintf("the Lease %s has no holder", leaseName())
 	}
+
 	var duration time.Duration
 	if lease.Spec.LeaseDurationSeconds != nil {
 		duration = time.Duration(*lease.Spec.LeaseDurationSeconds) * time.Second
 	}
+
 	age := now.Sub(lease.Spec.RenewTime.Time)
 	if age > duration+leaseSlack {
 		return false, fmt.Sprintf("the Lease %s was last renewed %s ago", leaseName(), age.Round(time.Second))

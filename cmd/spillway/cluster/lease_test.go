@@ -16,6 +16,7 @@ func TestCheckLease(t *testing.T) {
 		return &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{RenewTime: &at, LeaseDurationSeconds: &seconds,
 			HolderIdentity: &holder}}
 	}
+
 	tests := map[string]struct {
 		lease  *coordinationv1.Lease
 		alive  bool
@@ -31,6 +32,7 @@ func TestCheckLease(t *testing.T) {
 		"released":        {lease(0, ""), false, "the Lease spillway-system/spillwayd has no holder", true},
 		"clock runs fast": {lease(-time.Minute, "a"), true, "", true},
 	}
+
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			alive, reason := CheckLease(test.lease, now)

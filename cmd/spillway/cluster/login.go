@@ -63,6 +63,7 @@ func Login(ref KubeconfigRef) {
 	if err != nil || (c.Config.ExecProvider == nil && c.Config.AuthProvider == nil) {
 		return
 	}
+
 	transport, err := rest.HTTPWrappersForConfig(c.Config, noServer{})
 	if err != nil {
 		return

@@ -22,6 +22,7 @@ func (p Permission) String() string {
 	if p.Resource == "namespaces" && p.Namespace != "" {
 		return p.Verb + " namespace " + p.Namespace
 	}
+
 	text := p.Verb + " " + p.Resource
 	if p.Group != "" {
 		text += "." + p.Group
@@ -45,12 +46,14 @@ func PeeringPermissions(verbs ...string) []Permission {
 func CheckPermissions(ctx context.Context, c *Cluster, required []Permission) error {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
+
 	missing := make([]bool, len(required))
 	errs := make([]error, len(required))
 	var group sync.WaitGroup
 	for i, p := range required {
 		group.Go(func() { missing[i], errs[i] = IsDenied(ctx, c, p) })
 	}
+
 	group.Wait()
 	var names string
 	for i, p := range required {
@@ -62,9 +65,11 @@ func CheckPermissions(ctx context.Context, c *Cluster, required []Permission) er
 			names += "\n  - " + p.String()
 		}
 	}
+
 	if names == "" {
 		return nil
 	}
+
 	return console.Problemf("Ask an administrator of that cluster for these permissions, or use a context that has them.",
 		"you lack permissions in %s: you may not%s", c.Title(), names)
 }

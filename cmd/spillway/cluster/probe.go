@@ -24,6 +24,7 @@ const (
 func Probe(ctx context.Context, c *Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
+
 	data, err := c.Get(ctx, "/apis/"+v1alpha1.GroupVersion.String())
 	if apierrors.IsNotFound(err) {
 		return console.Problemf("Install Spillway there: "+c.Ref().Spillway("install"),
@@ -38,16 +39,19 @@ func Probe(ctx context.Context, c *Cluster) error {
 	if err != nil {
 		return WrapError(c, "discover API resources", err)
 	}
+
 	var list metav1.APIResourceList
 	if err := json.Unmarshal(data, &list); err != nil {
 		return console.Problemf("Check the server address in the kubeconfig.",
 			"%s at %s does not answer like an API server: %s", c.Title(), c.Server, err)
 	}
+
 	for _, resource := range list.APIResources {
 		if resource.Name == v1alpha1.PeeringResource.Resource {
 			return nil
 		}
 	}
+
 	return console.Problemf("Install Spillway there: "+c.Ref().Spillway("install"),
 		"the CRD for Peerings is not installed in %s", c.Title())
 }
@@ -75,12 +79,15 @@ func ReadID(ctx context.Context, c *Cluster) error {
 	if c.ID != "" {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
+
 	id, err := peeringclient.ClusterID(ctx, c.Kube)
 	if err != nil {
 		return WrapError(c, "read the cluster ID", err)
 	}
+
 	c.ID = id
 	return nil
 }

@@ -58,6 +58,7 @@ func (r KubeconfigRef) flags(prefix string) []string {
 	if r.Cluster != "" {
 		return []string{prefix + "kubeconfig", r.kubeconfigFile()}
 	}
+
 	var flags []string
 	if r.Context != "" {
 		flags = append(flags, prefix+"context", shellQuote(r.Context))
@@ -68,6 +69,7 @@ func (r KubeconfigRef) flags(prefix string) []string {
 	if prefix == "--" { // it applies to both clusters
 		flags = append(flags, r.As.flags()...)
 	}
+
 	return flags
 }
 

@@ -46,6 +46,7 @@ func skewWarning(installed, cli string, ref KubeconfigRef) string {
 	if serverErr != nil || clientErr != nil || cli == "0.0.0-dev" {
 		return ""
 	}
+
 	minorDiff := int(client.Minor()) - int(server.Minor())
 	switch {
 	case client.Major() == server.Major() && minorDiff >= -1 && minorDiff <= 1:

@@ -25,12 +25,14 @@ func (t loggingTransport) RoundTrip(request *http.Request) (*http.Response, erro
 	if !verbose {
 		return t.next.RoundTrip(request)
 	}
+
 	start := time.Now()
 	response, err := t.next.RoundTrip(request)
 	result := fmt.Sprint(err)
 	if err == nil {
 		result = response.Status
 	}
+
 	fmt.Fprintf(w, "%s %s: %s in %s\n", request.Method, request.URL.Redacted(), result, time.Since(start).Round(time.Millisecond))
 	return response, err
 }

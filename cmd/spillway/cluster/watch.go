@@ -51,6 +51,7 @@ func WatchUntil[T object](ctx context.Context, source Source[T], selector metav1
 		case err != nil && ctx.Err() == nil:
 			lastErr = err
 		}
+
 		select {
 		case <-ctx.Done():
 			if lastErr != nil {
@@ -69,19 +70,23 @@ func listAndWatch[T object](ctx context.Context, source Source[T], selector meta
 	if err != nil {
 		return false, err
 	}
+
 	known := make(map[string]T, len(items))
 	for _, item := range items {
 		known[item.GetNamespace()+"/"+item.GetName()] = item
 	}
+
 	if condition(known) {
 		return true, nil
 	}
+
 	selector.ResourceVersion = version
 	watcher, err := source.Watch(ctx, selector)
 	if err != nil {
 		return false, err
 	}
 	defer watcher.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -106,6 +111,7 @@ func applyEvent[T object](known map[string]T, event watch.Event) bool {
 	if !ok {
 		return false
 	}
+
 	key := item.GetNamespace() + "/" + item.GetName()
 	switch event.Type {
 	case watch.Added, watch.Modified:
@@ -115,6 +121,7 @@ func applyEvent[T object](known map[string]T, event watch.Event) bool {
 	default:
 		return false
 	}
+
 	return true
 }
 

@@ -37,6 +37,7 @@ func New(t *testing.T) *Clusters {
 		config.AuthInfos[name] = &clientcmdapi.AuthInfo{Token: Token}
 		config.Contexts[name] = &clientcmdapi.Context{Cluster: name, AuthInfo: name}
 	}
+
 	config.AuthInfos["expired"] = &clientcmdapi.AuthInfo{Token: "old"}
 	config.Contexts["expired"] = &clientcmdapi.Context{Cluster: "cloud", AuthInfo: "expired"}
 	config.Clusters["dead"] = &clientcmdapi.Cluster{Server: "https://127.0.0.1:1"}

@@ -46,6 +46,7 @@ func (k *Controller) Run(t *testing.T) {
 		default:
 		}
 	}
+
 	var group sync.WaitGroup
 	k.watchInvitations(ctx, &group, enqueue)
 	group.Go(func() {
@@ -55,12 +56,14 @@ func (k *Controller) Run(t *testing.T) {
 				return false
 			})
 	})
+
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, secretSource(c), metav1.ListOptions{}, func(map[string]*corev1.Secret) bool {
 			enqueue()
 			return false
 		})
 	})
+
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, cluster.PodSource(c), metav1.ListOptions{},
 			func(map[string]*corev1.Pod) bool {
@@ -68,6 +71,7 @@ func (k *Controller) Run(t *testing.T) {
 				return false
 			})
 	})
+
 	group.Go(func() {
 		for {
 			select {
@@ -110,6 +114,7 @@ func (k *Controller) reconcile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for i := range list.Items {
 		p := &list.Items[i]
 		if p.DeletionTimestamp != nil {
@@ -118,6 +123,7 @@ func (k *Controller) reconcile(ctx context.Context) error {
 		}
 		err = errors.Join(err, k.sync(ctx, p))
 	}
+
 	return err
 }
 
@@ -129,6 +135,7 @@ func (k *Controller) sync(ctx context.Context, p *v1alpha1.Peering) error {
 	if p.Spec.Share != nil {
 		want = append(want, peerings.FinalizerProvider)
 	}
+
 	if !slices.Equal(p.Finalizers, want) {
 		if p.Spec.Borrow == nil {
 			_ = k.C.Kube.CoreV1().Nodes().Delete(ctx, v1alpha1.VirtualNodeOf(p.Name, nil), metav1.DeleteOptions{})
@@ -136,6 +143,7 @@ func (k *Controller) sync(ctx context.Context, p *v1alpha1.Peering) error {
 		// Server does not detect conflicts, so an update could revert a write of the CLI.
 		return patchPeering(ctx, k.C, p.Name, map[string]any{"metadata": map[string]any{"finalizers": want}})
 	}
+
 	status := *p.Status.DeepCopy()
 	if p.Spec.Share != nil {
 		if err := k.syncTenant(ctx, p, &status); err != nil {
@@ -147,12 +155,14 @@ func (k *Controller) sync(ctx context.Context, p *v1alpha1.Peering) error {
 			return err
 		}
 	}
+
 	k.syncTunnel(p, &status)
 	k.syncExchange(p, &status)
 	status.ObservedGeneration = p.Generation
 	if equality.Semantic.DeepEqual(status, p.Status) {
 		return nil
 	}
+
 	p.Status = status
 	_, err := k.C.Peerings.UpdateStatus(ctx, p, metav1.UpdateOptions{})
 	return err
@@ -173,6 +183,7 @@ func (k *Controller) syncTenant(ctx context.Context, p *v1alpha1.Peering, status
 		k.setCondition(p, status, v1alpha1.ConditionTenantReady, v1alpha1.ReasonNotJoined)
 		return nil
 	}
+
 	_, err = k.C.Kube.CoreV1().Secrets(namespace).Get(ctx, "renewal", metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		_, err = k.C.Kube.CoreV1().Secrets(namespace).Create(ctx, &corev1.Secret{
@@ -182,6 +193,7 @@ func (k *Controller) syncTenant(ctx context.Context, p *v1alpha1.Peering, status
 	if err != nil {
 		return err
 	}
+
 	status.Offer = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("8"), corev1.ResourceMemory: resource.MustParse("16Gi")}
 	status.Tenant = &v1alpha1.Tenant{Namespace: namespace, RenewalSecretName: "renewal", CredentialIssueTime: new(Ago(0))}
 	k.setCondition(p, status, v1alpha1.ConditionTenantReady, v1alpha1.ReasonTenantReady)
@@ -196,6 +208,7 @@ func (k *Controller) syncNode(ctx context.Context, p *v1alpha1.Peering, status *
 	if err != nil && !apierrors.IsNotFound(err) {
 		return err
 	}
+
 	reason := k.authFailure
 	joined, err := k.syncInvitation(ctx, p, secret.Data[v1alpha1.InvitationSecretKey], status)
 	if err != nil {
@@ -209,6 +222,7 @@ func (k *Controller) syncNode(ctx context.Context, p *v1alpha1.Peering, status *
 		k.setCondition(p, status, v1alpha1.ConditionReady, reason)
 		return nil
 	}
+
 	node := v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)
 	_, err = k.C.Kube.CoreV1().Nodes().Create(ctx, &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: node, Labels: map[string]string{v1alpha1.LabelPeer: p.Name}},
@@ -218,6 +232,7 @@ func (k *Controller) syncNode(ctx context.Context, p *v1alpha1.Peering, status *
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return err
 	}
+
 	status.Nodes = []v1alpha1.VirtualNode{{Name: node}}
 	k.setCondition(p, status, v1alpha1.ConditionAuthenticated, v1alpha1.ReasonAuthenticated)
 	k.setCondition(p, status, v1alpha1.ConditionNodeReady, v1alpha1.ReasonNodeReady)
@@ -238,11 +253,13 @@ func (k *Controller) syncTunnel(p *v1alpha1.Peering, status *v1alpha1.PeeringSta
 		status.Tunnel = nil
 		return
 	}
+
 	local := &v1alpha1.ClusterNetwork{
 		Gateways: []v1alpha1.GatewaySlot{{PublicKey: "key-of-" + k.C.Context, Endpoints: p.Spec.Tunnel.Endpoints}},
 		Ranges:   []v1alpha1.NetworkRange{{CIDR: podCIDR, Kind: v1alpha1.RangePods}},
 	}
 	status.Tunnel = &v1alpha1.TunnelStatus{Local: local}
+
 	reason := v1alpha1.ReasonNoNetwork
 	if remote := p.Spec.Tunnel.Remote; remote != nil {
 		local.SeenRanges = []string{remote.Ranges[0].CIDR}
@@ -254,11 +271,13 @@ func (k *Controller) syncTunnel(p *v1alpha1.Peering, status *v1alpha1.PeeringSta
 			status.Tunnel.Paths = []v1alpha1.TunnelPath{{Node: "gate", Up: true, Transport: "UDP", MTU: 1420, RTT: &rtt}}
 		}
 	}
+
 	awaitsAnswer := status.Credential != nil && status.Credential.Invitation != nil &&
 		status.Credential.Invitation.State == v1alpha1.InvitationOpen && p.Spec.API.Via == v1alpha1.APIViaTunnel
 	if k.NoHandshake || awaitsAnswer {
 		reason = v1alpha1.ReasonNoHandshake
 	}
+
 	k.setCondition(p, status, v1alpha1.ConditionTunnelUp, reason)
 	if reason != v1alpha1.ReasonTunnelUp {
 		k.setCondition(p, status, v1alpha1.ConditionReady, reason)
@@ -292,21 +311,25 @@ func (k *Controller) finalize(ctx context.Context, p *v1alpha1.Peering) error {
 	if err != nil {
 		return err
 	}
+
 	for _, node := range nodes {
 		pods, err := k.C.Kube.CoreV1().Pods("").List(ctx, cluster.OnNode(node.Name))
 		if err != nil {
 			return err
 		}
+
 		for _, pod := range pods.Items {
 			if err := k.C.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name,
 				metav1.DeleteOptions{GracePeriodSeconds: new(int64)}); err != nil {
 				return err
 			}
 		}
+
 		if err := k.C.Kube.CoreV1().Nodes().Delete(ctx, node.Name, metav1.DeleteOptions{}); err != nil {
 			return err
 		}
 	}
+
 	if p.Status.Tenant != nil {
 		if held, err := k.holdsTenant(ctx, p); held || err != nil {
 			return err
@@ -314,6 +337,7 @@ func (k *Controller) finalize(ctx context.Context, p *v1alpha1.Peering) error {
 		_ = k.C.Kube.CoreV1().Secrets(p.Status.Tenant.Namespace).Delete(ctx, "renewal", metav1.DeleteOptions{})
 		_ = k.C.Kube.CoreV1().Namespaces().Delete(ctx, p.Status.Tenant.Namespace, metav1.DeleteOptions{})
 	}
+
 	p.Finalizers = nil
 	_, err = k.C.Peerings.Update(ctx, p, metav1.UpdateOptions{})
 	if apierrors.IsNotFound(err) {

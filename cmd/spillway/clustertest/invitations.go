@@ -49,6 +49,7 @@ func (k *Controller) watchInvitations(ctx context.Context, group *sync.WaitGroup
 	if k.peer == nil {
 		return
 	}
+
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, cluster.PeeringSource(k.peer), metav1.ListOptions{},
 			func(map[string]*v1alpha1.Peering) bool {
@@ -56,6 +57,7 @@ func (k *Controller) watchInvitations(ctx context.Context, group *sync.WaitGroup
 				return false
 			})
 	})
+
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, cluster.NewSource[*corev1.ConfigMap](k.C.Kube.CoreV1().ConfigMaps(metav1.NamespaceAll)),
 			metav1.ListOptions{}, func(map[string]*corev1.ConfigMap) bool {
@@ -70,6 +72,7 @@ func (k *Controller) reportInvitation(ctx context.Context, namespace string, sta
 	if k.peer == nil {
 		return nil
 	}
+
 	status.Invitation = nil
 	record, err := k.C.Kube.CoreV1().ConfigMaps(namespace).Get(ctx, v1alpha1.InvitationConfigMap, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -78,6 +81,7 @@ func (k *Controller) reportInvitation(ctx context.Context, namespace string, sta
 	if err != nil {
 		return err
 	}
+
 	status.Invitation = &v1alpha1.InvitationStatus{ID: record.Data[v1alpha1.InvitationIDKey], State: v1alpha1.InvitationOpen}
 	if record.Data[requestKey] != "" {
 		status.Invitation.State = v1alpha1.InvitationRedeemed
@@ -90,18 +94,21 @@ func (k *Controller) syncInvitation(ctx context.Context, p *v1alpha1.Peering, te
 	if k.peer == nil {
 		return false, nil
 	}
+
 	secrets := k.C.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace)
 	name := v1alpha1.CredentialSecretPrefix + p.Name
 	received, err := secrets.Get(ctx, name, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return false, err
 	}
+
 	redeemedID := string(received.Data["token"])
 	status.Credential = nil
 	inv, err := invitation.Decode(text)
 	if err != nil {
 		return redeemedID != "", nil
 	}
+
 	outcome := &v1alpha1.InvitationStatus{ID: inv.ID, State: v1alpha1.InvitationRedeemed}
 	status.Credential = &v1alpha1.CredentialStatus{Invitation: outcome}
 	if redeemedID == inv.ID {
@@ -110,6 +117,7 @@ func (k *Controller) syncInvitation(ctx context.Context, p *v1alpha1.Peering, te
 	if outcome.State, outcome.Message, err = k.redeem(ctx, p, inv); err != nil || outcome.State != v1alpha1.InvitationRedeemed {
 		return redeemedID != "", err
 	}
+
 	data, _ := json.Marshal(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: v1alpha1.SystemNamespace},
 		Data: map[string][]byte{"token": []byte(inv.ID)}})
 	_, err = secrets.Patch(ctx, name, types.ApplyPatchType, data, metav1.PatchOptions{})
@@ -125,14 +133,17 @@ func (k *Controller) redeem(ctx context.Context, p *v1alpha1.Peering, inv *invit
 			expected.Aliases = []v1alpha1.Alias{{Range: podCIDR, As: podAlias}}
 			return v1alpha1.InvitationOpen, "no tunnel", writeRemote(ctx, k.C, p.Name, expected)
 		}
+
 		remote, err := k.peer.Peerings.Get(ctx, inv.PeeringName, metav1.GetOptions{})
 		if err != nil || peerings.RemoteNetwork(remote) == nil {
 			return v1alpha1.InvitationOpen, "no tunnel", err
 		}
 	}
+
 	if p.Spec.API.Server != k.peer.Server {
 		return v1alpha1.InvitationOpen, "the API server does not answer", nil
 	}
+
 	configMaps := k.peer.Kube.CoreV1().ConfigMaps(inv.TenantNamespace())
 	record, err := configMaps.Get(ctx, v1alpha1.InvitationConfigMap, metav1.GetOptions{})
 	switch {
@@ -143,6 +154,7 @@ func (k *Controller) redeem(ctx context.Context, p *v1alpha1.Peering, inv *invit
 	case record.Data[requestKey] != "":
 		return v1alpha1.InvitationRefused, "it was already used", nil
 	}
+
 	record.Data[requestKey] = "key"
 	if _, err = configMaps.Update(ctx, record, metav1.UpdateOptions{}); err == nil {
 		err = cluster.ReadID(ctx, k.C)

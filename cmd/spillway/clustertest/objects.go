@@ -18,6 +18,7 @@ func RealNode(name string, edits ...func(*corev1.Node)) corev1.Node {
 			NodeInfo:   corev1.NodeSystemInfo{OperatingSystem: "linux", Architecture: "amd64", KernelVersion: "6.8.0-45-generic"},
 		},
 	}
+
 	for _, edit := range edits {
 		edit(&node)
 	}
@@ -52,6 +53,7 @@ func Migrated(change func(*v1alpha1.Migration)) *v1alpha1.Migration {
 		Workloads: []v1alpha1.MigratedWorkload{
 			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, Moved: 5},
 			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: "queue"}, From: "west", Replicas: 3, Moved: 1}}}
+
 	change(m)
 	return m
 }

@@ -20,6 +20,7 @@ func NewWithResidency(t *testing.T, selector string) *Clusters {
 		Stored("shop", "all", nil, object{"spec": object{"when": "Always"}}))
 	clusters.Home.Put("/apis/apps/v1/namespaces/shop/deployments/web", Stored("shop", "web", nil,
 		object{"spec": object{"template": object{"spec": object{"imagePullSecrets": []any{object{"name": "keys"}}}}}}))
+
 	for _, peer := range []string{"cloud", "edge"} {
 		clusters.Home.Put("/apis/spillway.dev/v1alpha1/peerings/"+peer,
 			Stored("", peer, object{"region": "us"}, object{"spec": object{"borrow": object{}}}))

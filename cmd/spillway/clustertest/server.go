@@ -124,6 +124,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusUnauthorized, metav1.StatusReasonUnauthorized, "Unauthorized")
 		return
 	}
+
 	s.recordRead(r)
 	path, isStatus := strings.CutSuffix(r.URL.Path, "/status")
 	collection, named := splitPath(path)
@@ -176,6 +177,7 @@ func splitPath(path string) (collection string, named bool) {
 	if len(rest) > 1 {
 		return path[:strings.LastIndex(path, "/")], true
 	}
+
 	return path, false
 }
 
@@ -221,6 +223,7 @@ func readBody(r *http.Request) (map[string]any, error) {
 	if err != nil || len(data) == 0 {
 		return nil, err
 	}
+
 	if bytes.HasPrefix(data, []byte("k8s\x00")) {
 		object, _, err := scheme.Codecs.UniversalDeserializer().Decode(data, nil, nil)
 		if err != nil {
@@ -230,6 +233,7 @@ func readBody(r *http.Request) (map[string]any, error) {
 			return nil, err
 		}
 	}
+
 	var body map[string]any
 	return body, json.Unmarshal(data, &body)
 }
@@ -259,10 +263,12 @@ func matchesSelectors(r *http.Request, object map[string]any) bool {
 	for key, value := range have {
 		set[key] = fmt.Sprint(value)
 	}
+
 	node := ""
 	if spec, ok := object["spec"].(map[string]any); ok {
 		node, _ = spec["nodeName"].(string)
 	}
+
 	involved, _ := object["involvedObject"].(map[string]any)
 	byLabel, _ := labels.Parse(r.URL.Query().Get("labelSelector"))
 	byField, _ := fields.ParseSelector(r.URL.Query().Get("fieldSelector"))
@@ -273,12 +279,14 @@ func matchesSelectors(r *http.Request, object map[string]any) bool {
 func (s *Server) list(w http.ResponseWriter, r *http.Request, collection, resource string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	items := []any{}
 	for _, path := range slices.Sorted(maps.Keys(s.objects)) {
 		if inCollection(path, collection, resource) && matchesSelectors(r, s.objects[path]) {
 			items = append(items, s.objects[path])
 		}
 	}
+
 	list := map[string]any{"metadata": map[string]any{"resourceVersion": fmt.Sprint(s.version)}, "items": items}
 	if wantsMetadata(r) {
 		list["apiVersion"] = "meta.k8s.io/v1"
@@ -305,17 +313,20 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, collection, resou
 	w.WriteHeader(http.StatusOK)
 	var next int
 	_, _ = fmt.Sscan(r.URL.Query().Get("resourceVersion"), &next)
+
 	for {
 		s.mu.Lock()
 		events := slices.Clone(s.log[next:])
 		changed := s.changed
 		next = len(s.log)
 		s.mu.Unlock()
+
 		for _, event := range events {
 			if inCollection(event.path, collection, resource) && matchesSelectors(r, event.Object) {
 				_ = json.NewEncoder(w).Encode(event)
 			}
 		}
+
 		w.(http.Flusher).Flush()
 		select {
 		case <-changed:
@@ -329,6 +340,7 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, collection, resou
 func (s *Server) evict(w http.ResponseWriter, path string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	old, exists := s.objects[path]
 	switch {
 	case !exists:
@@ -362,6 +374,7 @@ func (s *Server) isTerminating(path string) bool {
 func (s *Server) write(w http.ResponseWriter, r *http.Request, path string, isStatus bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	body, err := readBody(r)
 	if err != nil {
 		writeError(w, http.StatusBadRequest, metav1.StatusReasonBadRequest, err.Error())
@@ -370,6 +383,7 @@ func (s *Server) write(w http.ResponseWriter, r *http.Request, path string, isSt
 	if r.Method == http.MethodPost {
 		path += "/" + body["metadata"].(map[string]any)["name"].(string)
 	}
+
 	old, exists := s.objects[path]
 	if !exists && (r.Method == http.MethodDelete || r.Method == http.MethodPut ||
 		r.Header.Get("Content-Type") == "application/merge-patch+json") {
@@ -380,11 +394,13 @@ func (s *Server) write(w http.ResponseWriter, r *http.Request, path string, isSt
 		writeError(w, http.StatusConflict, metav1.StatusReasonAlreadyExists, path+" already exists")
 		return
 	}
+
 	s.writes = append(s.writes, r.Method+" "+r.URL.Path)
 	if r.Method == http.MethodDelete {
 		WriteJSON(w, s.remove(path, old))
 		return
 	}
+
 	object := copyObject(old)
 	switch {
 	case isStatus:
@@ -418,6 +434,7 @@ func (s *Server) store(path string, object map[string]any) map[string]any {
 	if meta["uid"] == nil {
 		meta["uid"] = fmt.Sprintf("uid-%d", s.version+1)
 	}
+
 	generation, _ := meta["generation"].(float64)
 	if !exists || fmt.Sprint(old["spec"]) != fmt.Sprint(object["spec"]) {
 		meta["generation"] = generation + 1
@@ -427,11 +444,13 @@ func (s *Server) store(path string, object map[string]any) map[string]any {
 		s.record("DELETED", path, object)
 		return object
 	}
+
 	s.objects[path] = object
 	kind := "ADDED"
 	if exists {
 		kind = "MODIFIED"
 	}
+
 	s.record(kind, path, object)
 	return object
 }
@@ -491,10 +510,12 @@ func (s *Server) Report(t *testing.T, r report.Node, ready bool, labels map[stri
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var object map[string]any
 	if err := json.Unmarshal(data, &object); err != nil {
 		t.Fatal(err)
 	}
+
 	object["metadata"] = map[string]any{"name": r.Node}
 	s.Put(fmt.Sprintf("/api/v1/nodes/%s:9640/proxy/report", r.Node), object)
 	status := map[string]any{"conditions": []any{map[string]any{"type": "Ready",

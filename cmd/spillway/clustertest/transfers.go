@@ -26,6 +26,7 @@ func Transferred(changes ...func(*v1alpha1.VolumeTransfer)) *v1alpha1.VolumeTran
 			Volumes: []v1alpha1.TransferVolume{{PVC: "data-db-0", Capacity: resource.MustParse("10Gi"),
 				RetainedVolume: "retained-0", TargetVolume: "target-0"}}},
 	}
+
 	for _, change := range changes {
 		change(t)
 	}

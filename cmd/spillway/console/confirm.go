@@ -27,6 +27,7 @@ func Confirm(ctx context.Context, t Terminal, s *Steps, question string) bool {
 	if !IsInteractive() {
 		return true
 	}
+
 	s.Clear()
 	fmt.Fprintf(t.Err, "%s [y/N] ", question)
 	answers := make(chan string, 1)
@@ -34,6 +35,7 @@ func Confirm(ctx context.Context, t Terminal, s *Steps, question string) bool {
 		line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // a read error counts as no
 		answers <- strings.ToLower(strings.TrimSpace(line))
 	}()
+
 	select {
 	case <-ctx.Done(): // Ctrl-C does not interrupt the read
 		return false

@@ -27,6 +27,7 @@ func escape(text string) string {
 	if !strings.ContainsFunc(text, isUnsafe) {
 		return text
 	}
+
 	var out strings.Builder
 	for {
 		untrusted, rest, marked := strings.Cut(text, controlStart)

@@ -94,6 +94,7 @@ func Finish(t Terminal, s *Steps, format string, result commandResult, err error
 	if err != nil {
 		failure = NewJSONError(err)
 	}
+
 	result.Ended(s, failure)
 	if format != "" {
 		if printErr := Print(t.Out, format, result); printErr != nil && err == nil {
@@ -115,6 +116,7 @@ func FinishChange(t Terminal, s *Steps, format string, result commandResult, err
 	case p == nil:
 		p = &Problem{Message: err.Error(), Cause: err}
 	}
+
 	_ = Finish(t, s, format, result, err) // returns err, which is wrapped below
 	return AsFailure(&Problem{Message: p.Message, Action: strings.TrimSpace(Sentence(p.Action) + " " + s.changeSummary()), Cause: err})
 }

@@ -35,6 +35,7 @@ func (d *dryRunValue) Set(text string) error {
 		}
 		*d = dryRunValue(value)
 	}
+
 	return nil
 }
 

@@ -19,6 +19,7 @@ func TestFlags(t *testing.T) {
 			var dry, noWait bool
 			DryRunVar(flags, &dry, "usage")
 			WaitVar(flags, &noWait)
+
 			got := "error"
 			if flags.Parse(strings.Fields(args)) == nil {
 				got = strings.TrimSpace(strings.Join([]string{(*dryRunValue)(&dry).String(),

@@ -82,6 +82,7 @@ func ByteCount(n int64) string {
 	if n < 1<<10 {
 		return fmt.Sprintf("%dB", n)
 	}
+
 	size := float64(n)
 	for _, unit := range []string{"KiB", "MiB", "GiB"} {
 		size /= 1 << 10

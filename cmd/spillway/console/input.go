@@ -32,6 +32,7 @@ func ReadInput(ctx context.Context, t Terminal, in Input) ([]byte, error) {
 		fmt.Fprintf(t.Err, "Paste the %s, which is not shown, and press Enter. Ctrl-D ends the input.%s\n", in.Name, trustedControl("\r"))
 		read = func() ([]byte, error) { return in.readPasted(bufio.NewReader(file)) }
 	}
+
 	type result struct {
 		text []byte
 		err  error
@@ -41,12 +42,14 @@ func ReadInput(ctx context.Context, t Terminal, in Input) ([]byte, error) {
 		text, err := read()
 		results <- result{text, err}
 	}()
+
 	var r result
 	select {
 	case <-ctx.Done(): // Ctrl-C does not interrupt the read
 		r.err = ctx.Err()
 	case r = <-results:
 	}
+
 	var pathErr *fs.PathError
 	switch {
 	case errors.Is(r.err, context.Canceled):
@@ -56,6 +59,7 @@ func ReadInput(ctx context.Context, t Terminal, in Input) ([]byte, error) {
 	case r.err != nil:
 		return nil, fmt.Errorf("read the %s: %w", in.Name, r.err)
 	}
+
 	return r.text, nil
 }
 
@@ -68,6 +72,7 @@ func (in Input) readAll(source io.Reader) ([]byte, error) {
 		defer file.Close()
 		source = file
 	}
+
 	if source == nil {
 		return nil, nil
 	}
@@ -93,5 +98,6 @@ func (in Input) readPasted(source io.ByteReader) ([]byte, error) {
 		}
 		text = append(text, b)
 	}
+
 	return text, nil
 }

@@ -66,6 +66,7 @@ func Print(w io.Writer, format string, value any) error {
 			return fmt.Errorf("encode result: %w", err)
 		}
 	}
+
 	_, err = fmt.Fprintln(w, strings.TrimRight(string(data), "\n"))
 	return err
 }
@@ -174,12 +175,14 @@ func (s *Steps) Warned(name, result string) {
 func (s *Steps) record(step Step) {
 	now := time.Now()
 	elapsed := now.Sub(s.lastStepEnd)
+
 	// suppresses progress lines for steps that take under a second
 	s.lastStepEnd = now
 	s.lastProgressTime = now
 	s.lastProgress = ""
 	step.Seconds = Seconds(elapsed)
 	s.Done = append(s.Done, step)
+
 	mark := s.Style.Good("✓")
 	switch {
 	case !step.OK:
@@ -187,10 +190,12 @@ func (s *Steps) record(step Step) {
 	case step.warning:
 		mark = s.Style.Warn("!")
 	}
+
 	s.Clear()
 	if step.Result != "" {
 		step.Result += " "
 	}
+
 	fmt.Fprintf(s.W, "%s %-42s %s%s\n", mark, step.Name, step.Result, s.Style.Dim("("+ShortDuration(elapsed)+")"))
 	for _, text := range s.pendingNotes {
 		s.Note("%s", text)
@@ -228,10 +233,12 @@ func (s *Steps) Progress(format string, args ...any) {
 		s.Current(text)
 		return
 	}
+
 	now := time.Now()
 	if gap := now.Sub(s.lastProgressTime); gap < time.Second || (text == s.lastProgress && gap < progressRepeatInterval) {
 		return
 	}
+
 	s.lastProgressTime = now
 	s.lastProgress = text
 	fmt.Fprintf(s.W, "… %s\n", text)

@@ -17,13 +17,16 @@ func TestSteps_WithoutTerminal(t *testing.T) {
 			<-time.After(time.Second)
 			s.Progress("agents %d of 3 ready", n/50)
 		}
+
 		if n := strings.Count(out.String(), "\n"); n < 5 || n > 12 {
 			t.Errorf("%d lines in two minutes:\n%s", n, out.String())
 		}
+
 		out.Reset()
 		s.OK("first", "")
 		s.Warned("second", "warning")
 		s.Failed("third")
+
 		for _, want := range []string{"✓ first", "! second", "✗ third"} {
 			if !strings.Contains(out.String(), want) {
 				t.Errorf("%q is missing:\n%s", want, out.String())

@@ -19,6 +19,7 @@ func checkAccess(snap snapshot) finding {
 			return failed(peerings.AdviseNotJoined(s.ref(), p), "%s: %s has not joined, so there is no path to check yet", s.context, p.Name)
 		}
 	}
+
 	for _, s := range snap.clusters {
 		if s.peering == nil {
 			continue
@@ -30,5 +31,6 @@ func checkAccess(snap snapshot) finding {
 			return failed(peerings.Advise(s.ref(), s.peering, *c), "%s has no access to %s: %s", s.context, s.peering.Name, c.Message)
 		}
 	}
+
 	return finding{outcome: hopOK}
 }

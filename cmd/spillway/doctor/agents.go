@@ -38,9 +38,11 @@ func (a *agentClient) ensureToken(ctx context.Context) {
 	if a.tokenRequested {
 		return
 	}
+
 	a.tokenRequested = true
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
+
 	expiration := int64(tokenExpirationSeconds)
 	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{Audiences: []string{report.Audience},
 		ExpirationSeconds: &expiration}}
@@ -76,6 +78,7 @@ func (s *clusterState) fetchReports(ctx context.Context, a *agentClient) {
 func (a *agentClient) fetchReport(ctx context.Context, node *nodeState) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
+
 	node.report = nil
 	node.reportError = ""
 	node.unauthorized = false

@@ -18,6 +18,7 @@ func (d *runner) writeBundle(ctx context.Context, messages io.Writer, result Dia
 	if !result.OK {
 		result.Error = console.NewJSONError(failure)
 	}
+
 	b.Add("doctor", result)
 	if d.home != nil {
 		d.steps.Current("collecting from " + d.home.Title())
@@ -27,6 +28,7 @@ func (d *runner) writeBundle(ctx context.Context, messages io.Writer, result Dia
 		d.steps.Current("collecting from " + d.remote.Title())
 		b.Collect(ctx, d.remote, "remote")
 	}
+
 	d.steps.Clear()
 	var archive bytes.Buffer
 	err := b.Write(&archive)
@@ -36,6 +38,7 @@ func (d *runner) writeBundle(ctx context.Context, messages io.Writer, result Dia
 	if err != nil {
 		return console.Problemf("Specify a file in a directory that you can write to.", "cannot write the bundle: %s", err)
 	}
+
 	fmt.Fprintf(messages, "Wrote %s. It has names and addresses of your clusters.\n", d.opts.bundle)
 	if len(b.Missing) > 0 {
 		fmt.Fprintf(messages, "It lacks %s, which missing.txt lists.\n", console.Plural(len(b.Missing), "part"))

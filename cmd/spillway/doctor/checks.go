@@ -77,6 +77,7 @@ func runChecks(snap snapshot) (hops []hop, first *hop) {
 		if !external || c.external {
 			f = c.run(snap)
 		}
+
 		hops = append(hops, hop{c.name, f.outcome, f.message, f.fix})
 		if f.outcome == hopFailed && first == nil {
 			first = &hop{c.name, f.outcome, f.message, f.fix}
@@ -85,6 +86,7 @@ func runChecks(snap snapshot) (hops []hop, first *hop) {
 			return hops, first // all other checks need valid Peerings
 		}
 	}
+
 	return hops, first
 }
 
@@ -104,6 +106,7 @@ func checkPeerings(snap snapshot) finding {
 	if f := checkAccess(snap); f.outcome == hopFailed {
 		return f
 	}
+
 	for _, s := range snap.clusters {
 		switch mode := peerings.ModeOf(s.peering); {
 		case s.peering == nil:
@@ -120,6 +123,7 @@ func checkPeerings(snap snapshot) finding {
 			return failed("Wait until it is gone, then peer again.", "%s: the Peering %s is being removed", s.context, s.peering.Name)
 		}
 	}
+
 	if _, _, ok := snap.pair(); !ok {
 		return passed("mode %s (the other cluster was not inspected: specify it with --remote-context)", snap.mode())
 	}
@@ -149,6 +153,7 @@ func checkNetworks(snap snapshot) finding {
 			}
 			return failed("Solve the problem in the message.", "%s has not published its network (%s)", s.context, reason)
 		}
+
 		if peerings.RemoteNetwork(s.peering) == nil {
 			return failed(peerAgain, "%s does not know the peer's network", s.context)
 		}
@@ -160,10 +165,12 @@ func checkNetworks(snap snapshot) finding {
 				s.context, up.Message)
 		}
 	}
+
 	a, b, ok := snap.pair()
 	if !ok {
 		return passed("%s knows the peer's network", snap.clusters[0].context)
 	}
+
 	for _, pair := range [][2]clusterState{{a, b}, {b, a}} {
 		if !peerings.HasNetworkOf(pair[0].peering, pair[1].peering) {
 			return failed(peerAgain, "%s has an outdated copy of %s's network", pair[0].context, pair[1].context)
@@ -192,6 +199,7 @@ func checkAgents(snap snapshot) finding {
 				notReady++ // the node is down, so no response is expected
 			}
 		}
+
 		if len(unresponsive) > 0 {
 			return failed(fmt.Sprintf("Check the DaemonSet: %s. The API server must reach TCP %d of the nodes, and you "+
 				"need permission to get nodes/proxy.",
@@ -199,6 +207,7 @@ func checkAgents(snap snapshot) finding {
 				"%s: no response from the agent of %s", s.context, console.JoinMessages(unresponsive))
 		}
 	}
+
 	if notReady > 0 {
 		return passed("%s responded, %d not Ready", console.Plural(total, "node"), notReady)
 	}
@@ -260,6 +269,7 @@ func agentAdvice(ref cluster.KubeconfigRef, n nodeState) string {
 	case report.CausePortInUse:
 		return "Another program uses the agent's port on that node: ss -lunp shows which."
 	}
+
 	return fmt.Sprintf("Solve that problem; the agent retries. For details, run %s and read the logs of the pod on node %s.",
 		ref.Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), n.name)
 }
@@ -279,6 +289,7 @@ func checkPodNetwork(snap snapshot) finding {
 		details = append(details, fmt.Sprintf("%s: %s, %s", s.context, cmp.Or(s.cni, "unknown"),
 			podnetwork.DescribeSource(source))+describeUpstreamDNS(s.peering))
 	}
+
 	return passed("%s", strings.Join(details, "; "))
 }
 
@@ -300,6 +311,7 @@ func checkGateways(snap snapshot) finding {
 			return failed("Label one: "+s.ref().Kubectl("label node NODE", v1alpha1.LabelGateway+"="),
 				"%s: no node is labelled as a gateway", s.context)
 		}
+
 		for slot := range snap.slotCount() {
 			holders := s.holders(slot)
 			switch {
@@ -317,6 +329,7 @@ func checkGateways(snap snapshot) finding {
 			details = append(details, fmt.Sprintf("%s: slot %d on %s", s.context, slot, holders[0].name))
 		}
 	}
+
 	if len(details) == 0 {
 		return skipped("the clusters do not know yet which slots there are")
 	}
@@ -334,6 +347,7 @@ func checkDNSNames(snap snapshot) finding {
 			resolved = append(resolved, n.name)
 		}
 	}
+
 	if len(resolved) == 0 {
 		return skipped("all endpoints are IP addresses")
 	}

@@ -29,6 +29,7 @@ func healthySnapshot() snapshot {
 			Aliases:    []v1alpha1.Alias{{Range: "10.244.0.0/16", As: alias}},
 		}
 	}
+
 	home := network("home", "192.0.2.1:51820", "100.64.0.0/16")
 	cloud := network("cloud", "198.51.100.1:51820", "100.71.0.0/16")
 	side := func(context, peer string, own, other *v1alpha1.ClusterNetwork) clusterState {
@@ -37,6 +38,7 @@ func healthySnapshot() snapshot {
 		p.Status.Tunnel = &v1alpha1.TunnelStatus{Local: own.DeepCopy()}
 		p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionTrue,
 			Reason: v1alpha1.ReasonTunnelUp}}
+
 		s := clusterState{context: context, peering: p, cni: "kindnet (DaemonSet kindnet)"}
 		for i := range 2 {
 			r := &report.Node{Node: fmt.Sprintf("%s-%d", context, i), Gateway: i == 0, MTU: 1420,
@@ -53,6 +55,7 @@ func healthySnapshot() snapshot {
 			}
 			s.nodes = append(s.nodes, nodeState{name: r.Node, ready: true, gateway: i == 0, report: r})
 		}
+
 		return s
 	}
 	return snapshot{now: now, clusters: []clusterState{side("home", "cloud", home, cloud), side("cloud", "home", cloud, home)}}
@@ -243,12 +246,14 @@ func forwardPolicyCases() map[string]func(*snapshot) {
 			}}
 		}
 	}
+
 	unreached := func(snap *snapshot) {
 		c := &snap.clusters[0].peering.Status.Conditions[0]
 		c.Status = metav1.ConditionFalse
 		c.Reason = v1alpha1.ReasonPodsUnreached
 		c.Message = "the tunnel works, but no packet reaches the peer's pods"
 	}
+
 	return map[string]func(*snapshot){
 		"policy DROP on all nodes": func(snap *snapshot) { drop(snap, 0, 1) },
 		"policy DROP on the only node": func(snap *snapshot) {
@@ -299,6 +304,7 @@ func TestRunChecks(t *testing.T) {
 	for line := range strings.Lines(renderDiagnosis(t, healthySnapshot())) {
 		baseline[line] = true
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(cases)) {
 		snap := healthySnapshot()
 		cases[name](&snap)

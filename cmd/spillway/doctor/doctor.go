@@ -105,6 +105,7 @@ func (o *options) complete() error {
 	if err := console.CheckTimeout(o.timeout); err != nil {
 		return err
 	}
+
 	o.hasRemote = o.remote != cluster.KubeconfigRef{}
 	o.remote = cluster.RemoteRef(o.local, o.remote)
 	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
@@ -122,10 +123,12 @@ type runner struct {
 func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
 	checkCtx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
+
 	d := &runner{opts: opts, steps: console.NewSteps(term, opts.format)}
 	d.steps.W = term.Err // progress goes to stderr, results to stdout
 	d.steps.Style = console.StyleFor(term.Err)
 	snap, err := d.gather(checkCtx)
+
 	result := Diagnosis{Command: "doctor", Hops: []hop{}}
 	if d.homePeering != nil {
 		result.Local = cluster.SideOf(d.home, d.homePeering.Name)
@@ -138,6 +141,7 @@ func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
 		result.Capacity = checkCapacity(snap)
 		err = result.err()
 	}
+
 	if opts.bundle != "" {
 		if bundleErr := d.writeBundle(ctx, term.Err, result, err); bundleErr != nil {
 			result.Failed = nil
@@ -146,6 +150,7 @@ func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
 			result.Bundle = opts.bundle
 		}
 	}
+
 	if opts.format == "" {
 		d.steps.Clear()
 		printErr := result.print(term.Out)
@@ -186,11 +191,13 @@ func (d *Diagnosis) print(w io.Writer) error {
 			return err
 		}
 	}
+
 	if len(d.Hops) > 0 && d.Failed == nil {
 		if _, err := fmt.Fprintln(w, "All checked hops work."); err != nil {
 			return err
 		}
 	}
+
 	for _, f := range d.Capacity {
 		mark := style.Bad("✗")
 		text := f.String()
@@ -201,10 +208,12 @@ func (d *Diagnosis) print(w io.Writer) error {
 		case console.LevelWarning:
 			mark = style.Warn("!")
 		}
+
 		if _, err := fmt.Fprintf(w, "%s %-22s %s\n", mark, f.Check, text); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -221,12 +230,14 @@ func (d *runner) gather(ctx context.Context) (snap snapshot, err error) {
 	if err := d.findPeerings(ctx); err != nil {
 		return snap, err
 	}
+
 	snap.clusters = []clusterState{{context: d.home.Context, flags: d.home.Flags, peering: d.homePeering}}
 	clients := []*agentClient{{cluster: d.home}}
 	if d.remote != nil {
 		snap.clusters = append(snap.clusters, clusterState{context: d.remote.Context, flags: d.remote.Flags, peering: d.remotePeering})
 		clients = append(clients, &agentClient{cluster: d.remote})
 	}
+
 	for i, a := range clients {
 		d.steps.Current("inspecting " + a.cluster.Title())
 		if snap.clusters[i].peering == nil {
@@ -236,16 +247,19 @@ func (d *runner) gather(ctx context.Context) (snap snapshot, err error) {
 			return snap, err
 		}
 	}
+
 	if snap.hasPathDown() {
 		d.steps.Current(fmt.Sprintf("counting packets for %s", trafficSampleDuration))
 		if err := snap.sampleTraffic(ctx, clients); err != nil {
 			return snap, err
 		}
 	}
+
 	if d.opts.pods && snap.mode() != v1alpha1.TunnelModeOff && checkAccess(snap).outcome == hopOK {
 		d.steps.Current("creating pods")
 		snap.pods = d.runTestPods(ctx)
 	}
+
 	snap.now = d.home.Clock.Now()
 	return snap, nil
 }
@@ -263,6 +277,7 @@ func (d *runner) findPeerings(ctx context.Context) error {
 			return err
 		}
 	}
+
 	list, err := d.home.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(d.home, "list Peerings", err)
@@ -273,10 +288,12 @@ func (d *runner) findPeerings(ctx context.Context) error {
 	if d.homePeering, err = peerings.Pick(d.home, list.Items, d.opts.name, d.remote); err != nil || d.remote == nil {
 		return err
 	}
+
 	remoteList, err := d.remote.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(d.remote, "list Peerings", err)
 	}
+
 	for i := range remoteList.Items {
 		if remoteList.Items[i].Spec.ClusterID == d.home.ID {
 			d.remotePeering = &remoteList.Items[i]

@@ -17,6 +17,7 @@ func checkForwardPolicy(snap snapshot) finding {
 	if snap.hasNoReports() {
 		return skipped("no agent responded")
 	}
+
 	var found, fixes []string
 	onGateway := false
 	for _, s := range snap.clusters {
@@ -30,6 +31,7 @@ func checkForwardPolicy(snap snapshot) finding {
 			onGateway = onGateway || (d.onGateway && len(s.nodes) > 1)
 		}
 	}
+
 	message := strings.Join(found, "; ")
 	fix := strings.Join(fixes, "; ")
 	switch {
@@ -55,6 +57,7 @@ func (s clusterState) dropPolicies() []dropPolicy {
 		if n.report == nil {
 			continue
 		}
+
 		for _, d := range n.report.ForwardDrops {
 			command := strings.Join(d.Commands, " && ")
 			i := slices.IndexFunc(out, func(p dropPolicy) bool { return p.command == command })
@@ -66,6 +69,7 @@ func (s clusterState) dropPolicies() []dropPolicy {
 			out[i].onGateway = out[i].onGateway || n.gateway
 		}
 	}
+
 	return out
 }
 

@@ -37,10 +37,12 @@ func (s *clusterState) gather(ctx context.Context, a *agentClient) error {
 	if !alive {
 		s.controllerDown = why
 	}
+
 	list, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(c, "list nodes", err)
 	}
+
 	s.nodes = nil
 	for i := range list.Items {
 		if _, virtual := list.Items[i].Labels[v1alpha1.LabelPeer]; virtual {
@@ -49,12 +51,14 @@ func (s *clusterState) gather(ctx context.Context, a *agentClient) error {
 			s.nodes = append(s.nodes, newNodeState(&list.Items[i]))
 		}
 	}
+
 	if s.peering.Spec.Share != nil {
 		s.inventory = nodegroups.Read(ctx, c, list.Items)
 	}
 	if s.peering.Spec.Borrow != nil {
 		s.limits = nodegroups.ReadLimits(ctx, c)
 	}
+
 	slices.SortFunc(s.nodes, func(a, b nodeState) int { return strings.Compare(a.name, b.name) })
 	s.cni, s.obstacle = detectCNI(ctx, c)
 	s.lookups = resolveEndpoints(ctx, s.peering)
@@ -91,6 +95,7 @@ func (snap *snapshot) sampleTraffic(ctx context.Context, clients []*agentClient)
 		peer, node string
 	}
 	before := map[key]report.Path{}
+
 	forEachPath := func(fn func(key, *report.Path)) {
 		for i, s := range snap.clusters {
 			for _, n := range s.nodes {
@@ -104,15 +109,18 @@ func (snap *snapshot) sampleTraffic(ctx context.Context, clients []*agentClient)
 			}
 		}
 	}
+
 	forEachPath(func(k key, p *report.Path) { before[k] = *p })
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(trafficSampleDuration):
 	}
+
 	for i, a := range clients {
 		snap.clusters[i].fetchReports(ctx, a)
 	}
+
 	forEachPath(func(k key, p *report.Path) {
 		if old, ok := before[k]; ok && old.RxBytes <= p.RxBytes && old.TxBytes <= p.TxBytes {
 			p.RxBytes -= old.RxBytes
@@ -143,6 +151,7 @@ func resolveEndpoints(ctx context.Context, p *v1alpha1.Peering) []dnsLookup {
 	if remote == nil {
 		return nil
 	}
+
 	var names []dnsLookup
 	for _, slot := range remote.Gateways {
 		for _, endpoint := range slices.Concat(slot.Endpoints, slot.TLSEndpoints) {
@@ -156,6 +165,7 @@ func resolveEndpoints(ctx context.Context, p *v1alpha1.Peering) []dnsLookup {
 			names = append(names, dnsLookup{host, lookupError(ctx, host)})
 		}
 	}
+
 	return names
 }
 
@@ -185,10 +195,12 @@ func (d *runner) runTestPods(ctx context.Context) *bench.Connectivity {
 		home = d.remote
 		peering = d.remotePeering
 	}
+
 	fixture, err := bench.NewFixture(ctx, home, peering, d.opts.image, d.steps)
 	if err != nil {
 		return &bench.Connectivity{SetupError: err.Error()}
 	}
+
 	result := fixture.CheckConnectivity(ctx)
 	if err := fixture.Cleanup(ctx); err != nil && result.SetupError == "" {
 		result.SetupError = err.Error()

@@ -43,6 +43,7 @@ func checkKeys(snap snapshot) finding {
 			}
 		}
 	}
+
 	if seen == 0 {
 		return skipped("no gateway holds a slot")
 	}
@@ -58,10 +59,12 @@ func checkEndpoints(snap snapshot) finding {
 			return failed("Give one of them an endpoint: spillway peer --endpoint or --remote-endpoint HOST:PORT.",
 				"slot %d: neither cluster can be reached by the other", slot)
 		}
+
 		local := snap.clusters[0].path(slot)
 		if local == nil {
 			continue // no node holds the slot
 		}
+
 		var remote *report.Path
 		if len(snap.clusters) == 2 {
 			remote = snap.clusters[1].path(slot)
@@ -69,10 +72,12 @@ func checkEndpoints(snap snapshot) finding {
 		if f := snap.checkDirection(slot, local, remote); f.outcome == hopFailed {
 			return f
 		}
+
 		details = append(details, fmt.Sprintf("slot %d: %s over %s, %s in, %s out", slot, console.OrDash(local.Endpoint),
 			console.OrDash(local.Transport),
 			console.ByteCount(int64(local.RxBytes)), console.ByteCount(int64(local.TxBytes))))
 	}
+
 	if len(details) == 0 {
 		return skipped("no gateway holds a slot")
 	}
@@ -97,9 +102,11 @@ func (snap snapshot) checkDirection(slot int, local, remote *report.Path) findin
 		return fmt.Sprintf("Open UDP %s (or TCP %[1]s for TLS) towards the gateways of %s: firewall, security group, port forwarding to %s.", port, target,
 			console.OrDash(endpoint))
 	}
+
 	if local.Up || (local.RxBytes > 0 && (remote == nil || remote.RxBytes > 0)) {
 		return passed("")
 	}
+
 	if remote == nil {
 		if local.TxBytes == 0 {
 			return failed("Inspect the other cluster too (--remote-context); this cluster waits for the peer to connect.",
@@ -108,6 +115,7 @@ func (snap snapshot) checkDirection(slot int, local, remote *report.Path) findin
 		return failed(firewallAdvice(remoteName, local.Endpoint)+" --remote-context shows in which direction packets are lost.",
 			"slot %d: %s sends to %s and nothing comes back", slot, localName, console.OrDash(local.Endpoint))
 	}
+
 	remoteName = snap.clusters[1].context
 	switch {
 	case local.TxBytes == 0 && remote.TxBytes == 0:
@@ -122,6 +130,7 @@ func (snap snapshot) checkDirection(slot int, local, remote *report.Path) findin
 	case remote.TxBytes > 0 && local.RxBytes == 0:
 		return snap.oneWayLoss(slot, snap.clusters[1], snap.clusters[0], firewallAdvice(localName, remote.Endpoint))
 	}
+
 	return passed("")
 }
 
@@ -146,6 +155,7 @@ func checkHandshakes(snap snapshot) finding {
 			if path == nil {
 				continue
 			}
+
 			seen++
 			if path.HandshakeUnix == 0 && !path.Up {
 				return failed("Packets arrive but cannot be decrypted: the keys differ, or the clock of a gateway went backwards. Restart the agents of both gateways; "+
@@ -155,6 +165,7 @@ func checkHandshakes(snap snapshot) finding {
 			if path.HandshakeUnix == 0 {
 				continue
 			}
+
 			age := snap.now.Sub(time.Unix(path.HandshakeUnix, 0))
 			if age > maxHandshakeAge && !path.Up {
 				return failed("The path worked before: check for a changed firewall, a changed address, or an expired NAT mapping.",
@@ -163,6 +174,7 @@ func checkHandshakes(snap snapshot) finding {
 			oldest = max(oldest, age)
 		}
 	}
+
 	if seen == 0 {
 		return skipped("no gateway reports a path")
 	}
@@ -178,22 +190,26 @@ func checkAddresses(snap snapshot) finding {
 		if local == nil || remote == nil {
 			return skipped("the CIDRs are not known yet")
 		}
+
 		for _, r := range remote.Ranges {
 			if !slices.Contains(local.SeenRanges, r.CIDR) {
 				return failed(fmt.Sprintf("The controller of %s must choose an alias for it: see TunnelUp in %s, or set spec.tunnel.aliases by hand.",
 					s.context, s.flags.Spillway("status")), "%s has not processed the peer's CIDR %s yet", s.context, r.CIDR)
 			}
 		}
+
 		for _, r := range local.Ranges {
 			if !slices.Contains(remote.SeenRanges, r.CIDR) {
 				return failed("The peer's controller must respond: run spillway peer again with the same contexts, which copies each cluster's network to the other.",
 					"%s: the peer has not processed the local CIDR %s yet", s.context, r.CIDR)
 			}
 		}
+
 		for _, a := range peerings.AliasesOf("peer", s.peering.Spec.Tunnel.Aliases) {
 			details = append(details, fmt.Sprintf("%s sees %s as %s", s.context, a.Range, a.As))
 		}
 	}
+
 	if len(details) == 0 {
 		return passed("no CIDR has an alias")
 	}
@@ -220,6 +236,7 @@ func checkMTU(snap snapshot) finding {
 			}
 		}
 	}
+
 	if len(details) == 0 {
 		return skipped("no path was measured")
 	}
@@ -231,12 +248,14 @@ func checkRoutes(snap snapshot) finding {
 	if snap.hasNoReports() {
 		return skipped("no agent responded")
 	}
+
 	var repairs uint64
 	for _, s := range snap.clusters {
 		for _, n := range s.nodes {
 			if n.report == nil {
 				continue
 			}
+
 			t := n.report.Tunnel
 			switch {
 			case len(n.report.Slots) > 0 && len(t.Links) == 0:
@@ -256,6 +275,7 @@ func checkRoutes(snap snapshot) finding {
 			repairs += t.Repairs
 		}
 	}
+
 	if repairs > 0 {
 		return passed("as desired; repaired %d times after another program changed them", repairs)
 	}
@@ -268,6 +288,7 @@ func checkTranslation(snap snapshot) finding {
 	if snap.hasNoReports() {
 		return skipped("no agent responded")
 	}
+
 	var details []string
 	for _, s := range snap.clusters {
 		if n := s.rejectedPackets(report.ByFilter); n > 0 {
@@ -276,6 +297,7 @@ func checkTranslation(snap snapshot) finding {
 					s.context, n))
 		}
 	}
+
 	if len(details) == 0 {
 		return passed("no packets were rejected")
 	}
@@ -298,15 +320,18 @@ func checkPaths(snap snapshot) finding {
 				return failed("The path between the clusters loses packets: inspect it with mtr from one gateway to the other's endpoint.",
 					"%s, slot %d: %d%% of the probes are lost", s.context, slot, path.LossPercent)
 			}
+
 			details = append(details, fmt.Sprintf("%s: %s, %d%% lost", s.context,
 				console.Milliseconds(time.Duration(path.RTTMicros)*time.Microsecond), path.LossPercent))
 		}
+
 		up := meta.FindStatusCondition(s.peering.Status.Conditions, v1alpha1.ConditionTunnelUp)
 		if up != nil && up.Reason == v1alpha1.ReasonPodsUnreached {
 			return failed("Check the peer's nodes for a FORWARD chain that drops packets (with --remote-context, doctor finds a DROP policy there), "+
 				"for a firewall between them, and for the settings of their network plug-in.",
 				"%s: TunnelUp is %s (%s): %s", s.context, up.Status, up.Reason, up.Message)
 		}
+
 		if up == nil || up.Status != "True" {
 			details := "there is no condition TunnelUp"
 			if up != nil {
@@ -316,6 +341,7 @@ func checkPaths(snap snapshot) finding {
 				"%s: %s", s.context, details)
 		}
 	}
+
 	if len(details) == 0 {
 		return skipped("there is no path yet")
 	}
@@ -378,5 +404,6 @@ func checkPods(snap snapshot) finding {
 	case p.InboundError != "":
 		return failed(policy, "a pod at the provider does not reach one of the consumer: %s", p.InboundError)
 	}
+
 	return passed("both ways, %s round trip", console.Milliseconds(time.Duration(snap.pods.OutboundRTTMicros)*time.Microsecond))
 }

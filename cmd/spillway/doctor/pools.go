@@ -29,6 +29,7 @@ func checkCapacity(snap snapshot) []console.Finding {
 			findings = append(findings, checkShare(s)...)
 		}
 	}
+
 	return findings
 }
 
@@ -42,16 +43,19 @@ func checkVirtualNodes(s clusterState, now time.Time) []console.Finding {
 			"Share it with spillway peer --pool, or remove it from spec.borrow.pools: "+s.ref().Kubectl("edit peering", p.Name),
 			"%s: %s", s.context, c.Message))
 	}
+
 	seeStatus := "See why: " + s.ref().Spillway("status", p.Name)
 	if len(p.Status.Nodes) == 0 {
 		return append(findings, console.Fail(check, seeStatus, "%s has no virtual node for %s", s.context, p.Name))
 	}
+
 	for _, want := range p.Status.Nodes {
 		i := slices.IndexFunc(s.virtualNodes, func(n corev1.Node) bool { return n.Name == want.Name })
 		if i < 0 {
 			findings = append(findings, console.Fail(check, seeStatus, "%s: node %s does not exist", s.context, want.Name))
 			continue
 		}
+
 		node := &s.virtualNodes[i]
 		subject := fmt.Sprintf("%s: node %s (%s)", s.context, node.Name, nodepool.PlaceName(node))
 		switch info := nodepool.InfoOf(node); {
@@ -68,6 +72,7 @@ func checkVirtualNodes(s clusterState, now time.Time) []console.Finding {
 			findings = append(findings, console.Pass(check, "%s is Ready", subject))
 		}
 	}
+
 	return findings
 }
 

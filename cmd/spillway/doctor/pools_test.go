@@ -51,6 +51,7 @@ func TestCheckCapacity(t *testing.T) {
 				node.Labels[v1alpha1.LabelPool] = n.Pool
 			}))
 		}
+
 		change(home)
 		d := Diagnosis{Capacity: checkCapacity(snap)}
 		var text strings.Builder

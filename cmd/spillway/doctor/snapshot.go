@@ -115,6 +115,7 @@ func (s clusterState) rejectedPackets(reason string) uint64 {
 			}
 		}
 	}
+
 	return packets
 }
 

@@ -29,6 +29,7 @@ func Read(ctx context.Context, c *cluster.Cluster) (Clusters, error) {
 	if err := cluster.ReadID(ctx, c); err != nil && !apierrors.IsForbidden(err) {
 		return Clusters{}, err
 	}
+
 	list, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
 	if err != nil {
 		return Clusters{}, cluster.WrapError(c, "list Peerings", err)

@@ -112,6 +112,7 @@ func (o *options) complete(args []string) error {
 		name = kind
 		kind = kindPod
 	}
+
 	o.kind = parseKind(kind)
 	o.name = name
 	if o.kind == "" {
@@ -124,11 +125,13 @@ func (o *options) complete(args []string) error {
 		return console.Usagef("Use lower-case letters, digits and hyphens.",
 			"--namespace %q cannot be the name of a namespace", o.namespace)
 	}
+
 	o.hasRemote = o.remote != cluster.KubeconfigRef{}
 	if o.hasRemote && o.kind == kindService {
 		return console.Usagef("To see the Service from the other cluster, select that cluster with --context.",
 			"--remote-context is for pods only")
 	}
+
 	o.remote = cluster.RemoteRef(o.local, o.remote)
 	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
 }
@@ -157,9 +160,11 @@ func explain(ctx context.Context, opts options) (printer, error) {
 		}
 		return newServiceReport(facts), nil
 	}
+
 	if opts.kind != kindPod {
 		return explainWorkload(ctx, opts)
 	}
+
 	facts, err := gatherPod(ctx, opts)
 	if err != nil {
 		return nil, err

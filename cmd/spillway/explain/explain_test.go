@@ -38,6 +38,7 @@ func offloadedPodFacts() podFacts {
 			{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "extra"}, Optional: &optional}}}}},
 		Volumes: []corev1.Volume{{Name: "tls", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "tls"}}}},
 	}
+
 	pod.Status = corev1.PodStatus{Phase: corev1.PodRunning, PodIP: "100.64.2.7",
 		ContainerStatuses: []corev1.ContainerStatus{{Name: "web", ContainerID: "containerd://1"}}}
 	setPodCondition(pod, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue})
@@ -45,6 +46,7 @@ func offloadedPodFacts() podFacts {
 	twin.Namespace = "shop-1f2e3d4c"
 	twin.Spec.NodeName = "worker-2"
 	twin.Status.PodIP = "10.244.2.7"
+
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}}}
 	node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 	p := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"},
@@ -53,6 +55,7 @@ func offloadedPodFacts() podFacts {
 		v1alpha1.ConditionNodeReady, v1alpha1.ConditionReady} {
 		p.Status.Conditions = append(p.Status.Conditions, metav1.Condition{Type: kind, Status: metav1.ConditionTrue})
 	}
+
 	f := podFacts{now: clustertest.Ago(0).Time, context: "home", pod: pod, node: node, peering: &p,
 		providers: []v1alpha1.Peering{p}, peeringsListed: true,
 		virtualNodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud",
@@ -60,10 +63,12 @@ func offloadedPodFacts() podFacts {
 		namespace: &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop",
 			Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}},
 		dependencies: podDependencies(&pod.Spec), twin: twinFacts{inspected: true, context: "cloud", namespace: "shop-1f2e3d4c", pod: twin}}
+
 	for i := range f.dependencies {
 		f.dependencies[i].Home = PresenceFound
 		f.dependencies[i].Provider = PresenceFound
 	}
+
 	f.related = []Dependency{{Kind: kindService, Name: "web", Home: PresenceFound, Provider: PresenceFound},
 		{Kind: KindSecret, Name: "spillway-token-uid-web-0", Home: presenceMissing, Provider: PresenceFound}}
 	f.twin.events = []corev1.Event{{Reason: "Started", Message: "Started container web",
@@ -120,6 +125,7 @@ func (f *podFacts) migrateTo(to string, phase v1alpha1.MigrationPhase, share int
 	if to == "" {
 		f.pod.Annotations[v1alpha1.AnnotationPlacement] = "Migration to-there sends it home"
 	}
+
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "to-there"}}
 	m.Spec.To = v1alpha1.Destination{Peer: to, Home: to == ""}
 	m.Status.Phase = phase
@@ -333,6 +339,7 @@ func podCases() map[string]func(*podFacts) {
 			f.namespace = nil
 			f.virtualNodes = nil
 			f.peeringsListed = false
+
 			for i := range f.dependencies {
 				f.dependencies[i].Home = presenceUnknown
 			}

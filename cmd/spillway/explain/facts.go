@@ -117,11 +117,13 @@ func podDependencies(spec *corev1.PodSpec) []Dependency {
 		}
 		add(kind, r.Name, r.Optional)
 	}
+
 	for i := range spec.Volumes {
 		if pvc := spec.Volumes[i].PersistentVolumeClaim; pvc != nil {
 			add(kindPVC, pvc.ClaimName, false)
 		}
 	}
+
 	slices.SortFunc(list, func(a, b Dependency) int { return strings.Compare(a.Kind+"/"+a.Name, b.Kind+"/"+b.Name) })
 	return slices.CompactFunc(list, func(a, b Dependency) bool { return a.Kind == b.Kind && a.Name == b.Name })
 }
@@ -135,6 +137,7 @@ func (f podFacts) peerName() string {
 	if !f.peeringsListed && !f.nodeGone {
 		return podview.Cluster{}.PeersByNode([]*corev1.Pod{f.pod})[f.pod.Spec.NodeName]
 	}
+
 	for i := range f.providers {
 		if slices.ContainsFunc(f.providers[i].Status.Nodes, func(n v1alpha1.VirtualNode) bool { return n.Name == f.pod.Spec.NodeName }) {
 			return f.providers[i].Name
@@ -211,6 +214,7 @@ func (f podFacts) keptByPolicy() string {
 	if c, ok := f.migrationPlacement(); ok {
 		return f.keptByMigration(c)
 	}
+
 	p := f.policies.For(f.pod.Labels)
 	switch {
 	case p == nil || f.namespace == nil:
@@ -218,6 +222,7 @@ func (f podFacts) keptByPolicy() string {
 	case p.Spec.When == v1alpha1.OffloadNever:
 		return fmt.Sprintf("OffloadPolicy %s keeps it at home", p.Name)
 	}
+
 	for i := range f.virtualNodes {
 		node := policy.VirtualNode{Peer: f.virtualNodes[i].Labels[v1alpha1.LabelPeer], Labels: f.virtualNodes[i].Labels}
 		if f.policies.Evaluate(f.namespace, f.pod, node).Refusal == "" {

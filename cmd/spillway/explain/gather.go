@@ -55,6 +55,7 @@ func readPodFacts(ctx context.Context, raw *clientcmdapi.Config, home *cluster.C
 	if err := f.gatherHome(ctx, home); err != nil {
 		return f, err
 	}
+
 	switch {
 	case opts.hasRemote:
 		f.gatherTwin(ctx, home, opts.remote)
@@ -63,6 +64,7 @@ func readPodFacts(ctx context.Context, raw *clientcmdapi.Config, home *cluster.C
 			f.twin.suggestedContext = names[0]
 		}
 	}
+
 	f.now = home.Clock.Now()
 	return f, nil
 }
@@ -76,22 +78,27 @@ func readPod(ctx context.Context, c *cluster.Cluster, namespace, name string) (*
 	if !apierrors.IsNotFound(err) {
 		return nil, cluster.WrapError(c, fmt.Sprintf("read pod %s/%s", namespace, name), err)
 	}
+
 	notFound := err
 	elsewhere, err := cluster.ListPods(ctx, c, cluster.ByName(name))
 	if err != nil {
 		return nil, err
 	}
+
 	list, err := c.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		list = &corev1.PodList{} // only for a hint
 	}
+
 	var namespaces, names []string
 	for i := range elsewhere {
 		namespaces = append(namespaces, elsewhere[i].Namespace)
 	}
+
 	for i := range list.Items {
 		names = append(names, list.Items[i].Name)
 	}
+
 	advice := cmp.Or(suggestName("pod", name, namespaces, names), "To list pods: "+c.Ref().Kubectl("get pods --all-namespaces"))
 	p := console.Problemf(advice, "there is no pod %q in namespace %q of %s", name, namespace, c.Title())
 	p.Cause = notFound
@@ -106,11 +113,13 @@ func suggestName(kind, name string, otherNamespaces, siblings []string) string {
 	for _, namespace := range otherNamespaces {
 		namespaces = append(namespaces, "-n "+namespace)
 	}
+
 	for _, other := range siblings {
 		if strings.HasPrefix(other, name) {
 			names = append(names, kind+"/"+other)
 		}
 	}
+
 	const maxSuggestions = 5
 	names = names[:min(maxSuggestions, len(names))]
 	namespaces = namespaces[:min(maxSuggestions, len(namespaces))]
@@ -136,6 +145,7 @@ func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err erro
 			return cluster.WrapError(c, "read node "+f.pod.Spec.NodeName, err)
 		}
 	}
+
 	live := c.Read(ctx)
 	f.gatherRules(live)
 	if live.Err() != nil {
@@ -150,11 +160,13 @@ func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err erro
 	if err := f.gatherPVCWarnings(ctx, c); err != nil {
 		return err
 	}
+
 	f.dependencies = podDependencies(&f.pod.Spec)
 	forEachParallel(f.dependencies, func(n *Dependency) { n.Home = getPresence(ctx, c, f.pod.Namespace, *n, "") })
 	if err := f.gatherHiddenServices(ctx, c, live); err != nil {
 		return err
 	}
+
 	f.traffic = f.checkTraffic(ctx, c)
 	return f.gatherRelated(ctx, c)
 }
@@ -168,6 +180,7 @@ func (f *podFacts) gatherRules(live *state.Live) {
 	all, known := live.Peerings()
 	f.virtualNodes = state.Values(nodes)
 	f.peeringsListed = known
+
 	f.providers = slices.DeleteFunc(state.Values(all), func(p v1alpha1.Peering) bool { return p.Spec.Borrow == nil })
 	if name := f.peerName(); name != "" {
 		f.peering = peerings.Find(f.providers, name)
@@ -211,6 +224,7 @@ func getPresence(ctx context.Context, c *cluster.Cluster, namespace string, n De
 	case origin != "" && object.Labels[v1alpha1.LabelOrigin] != origin:
 		return PresenceForeign
 	}
+
 	return PresenceFound
 }
 
@@ -236,6 +250,7 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 	case f.peering == nil:
 		return console.Problemf("", "no Peering of this cluster identifies the provider")
 	}
+
 	if err := cluster.Probe(ctx, c); err != nil {
 		return err
 	}
@@ -246,20 +261,24 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 		return console.Problemf("Specify the context of the peer.", "%s is not the cluster that Peering %q refers to",
 			c.Title(), f.peering.Name)
 	}
+
 	f.gatherProviderServices(ctx, c)
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(c, "list Peerings", err)
 	}
+
 	i := slices.IndexFunc(list.Items, func(p v1alpha1.Peering) bool { return p.Spec.ClusterID == home.ID })
 	if i < 0 {
 		return console.Problemf("Peer them: "+home.Ref().SpillwayWithRemote(c.Ref(), "peer"),
 			"%s has no Peering for this cluster", c.Title())
 	}
+
 	f.twin.namespace = tenantNamespace(&list.Items[i], f.pod.Namespace)
 	if f.twin.namespace == "" {
 		return nil
 	}
+
 	for _, list := range [][]Dependency{f.dependencies, f.related} {
 		forEachParallel(list, func(n *Dependency) { n.Provider = getPresence(ctx, c, f.twin.namespace, *n, home.ID) })
 	}
@@ -279,6 +298,7 @@ func (f *podFacts) gatherTwinPod(ctx context.Context, c *cluster.Cluster, origin
 		f.twin.foreign = true
 		return nil
 	}
+
 	f.twin.pod = pod
 	f.twin.events, err = listPodEvents(ctx, c, pod)
 	return err

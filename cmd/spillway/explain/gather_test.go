@@ -22,6 +22,7 @@ func TestGetPresence_RequestsOnlyMetadata(t *testing.T) {
 		clustertest.WriteJSON(w, clustertest.Stored("shop", "tls", nil, nil))
 	}))
 	defer server.Close()
+
 	c := &cluster.Cluster{Clock: &cluster.Clock{}}
 	if err := c.Connect(&rest.Config{Host: server.URL}); err != nil {
 		t.Fatal(err)
@@ -57,6 +58,7 @@ func TestPodDependencies(t *testing.T) {
 				{Secret: &corev1.SecretProjection{LocalObjectReference: name("p")}}}}}},
 		},
 	}
+
 	var got []string
 	for _, n := range podDependencies(spec) {
 		text := n.Kind + "/" + n.Name
@@ -65,6 +67,7 @@ func TestPodDependencies(t *testing.T) {
 		}
 		got = append(got, text)
 	}
+
 	want := []string{"ConfigMap/a", "ConfigMap/c", "PersistentVolumeClaim/data", "Secret/csi", "Secret/o?", "Secret/p",
 		"Secret/pull?", "Secret/s", "Secret/share"}
 	if diff := cmp.Diff(want, got); diff != "" {

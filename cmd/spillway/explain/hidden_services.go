@@ -33,6 +33,7 @@ func (f *podFacts) gatherHiddenServices(ctx context.Context, c *cluster.Cluster,
 	if staysHome || noProviders {
 		return nil
 	}
+
 	targets := state.TargetsOf(cluster.Pointers(f.providers), cluster.Pointers(f.virtualNodes), f.isCandidatePeer)
 	data := map[string]map[string]string{}
 	configMaps, _ := translate.References(&f.pod.Spec)
@@ -42,10 +43,12 @@ func (f *podFacts) gatherHiddenServices(ctx context.Context, c *cluster.Cluster,
 			data[name] = o.Data
 		}
 	}
+
 	f.hidden = state.HiddenServices(live, targets)
 	if f.hidden != nil {
 		f.hiddenServices = translate.ServiceRefs(f.pod.Namespace, &f.pod.Spec, data, f.hidden.Has)
 	}
+
 	f.gatherPortability(live, targets, data)
 	return live.Err()
 }
@@ -83,6 +86,7 @@ func (s PodReport) printHiddenServices(text *strings.Builder) {
 	if len(s.HiddenServices) > 0 {
 		fmt.Fprint(text, "\nServices that pods in peers do not reach\n")
 	}
+
 	for _, m := range s.HiddenServices {
 		fmt.Fprintf(text, "  %-14s %-24s %s\n", "Service", m.Service+"."+m.Namespace, "referenced by "+m.Where)
 		switch {
@@ -93,10 +97,12 @@ func (s PodReport) printHiddenServices(text *strings.Builder) {
 		default:
 			writeField(text, "", "the name does not resolve there")
 		}
+
 		if m.Why != "" {
 			writeField(text, "", "%s", m.Why)
 			continue
 		}
+
 		writeField(text, "", "to share it: %s", s.flags.WithContext(s.Context).Kubectl("label namespace", m.Namespace,
 			v1alpha1.LabelOffload+"="+v1alpha1.OffloadServices))
 	}

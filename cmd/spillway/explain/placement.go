@@ -59,6 +59,7 @@ func newPlacementStatus(f podFacts) *placementStatus {
 			events = append(events, e)
 		}
 	}
+
 	for _, s := range eventEntries(events, "event") {
 		if p.Decision == nil || (s.At != nil && p.Decision.At != nil && s.At.After(*p.Decision.At)) {
 			if s.At != nil {
@@ -67,10 +68,12 @@ func newPlacementStatus(f podFacts) *placementStatus {
 			p.Decision = &s
 		}
 	}
+
 	// the members of a group never overflow singly
 	if d := p.Decision; d == nil || (d.Reason != placement.ReasonWaitingForGroup && d.Reason != placement.ReasonWithGroup) {
 		p.WaitingFor = f.burstWaitMessage(p.Attempts)
 	}
+
 	noMessage := p.WaitingFor == "" && p.Moving == "" && p.Volume == ""
 	if len(p.Attempts) == 0 && noMessage && p.Decision == nil {
 		return nil
@@ -101,14 +104,17 @@ func moveMessage(pod *corev1.Pod) string {
 	if pod.Labels[v1alpha1.LabelMoving] == "" {
 		return ""
 	}
+
 	var m placement.Moving
 	if json.Unmarshal([]byte(pod.Annotations[v1alpha1.AnnotationMoving]), &m) != nil {
 		return "it was released from its controller and is deleted once it has a replacement"
 	}
+
 	to := m.To
 	if to == placement.Home {
 		to = peerings.Home
 	}
+
 	return fmt.Sprintf("ReplicaSet %s creates a replacement at %s; this pod serves until the replacement is Ready (%s)",
 		m.Controller, to, m.Why)
 }
@@ -126,11 +132,13 @@ func (f podFacts) burstWaitMessage(attempts []burstAttempt) string {
 	if _, allRefuse := f.refusals(); allRefuse {
 		return ""
 	}
+
 	after := defaultBurstAfter
 	burst := policy.Spec.Burst
 	if burst != nil && burst.After != nil {
 		after = burst.After.Duration
 	}
+
 	c := podstatus.Condition(f.pod, corev1.PodScheduled)
 	switch {
 	case c == nil || c.Status != corev1.ConditionFalse || c.Reason != corev1.PodReasonUnschedulable:
@@ -144,6 +152,7 @@ func (f podFacts) burstWaitMessage(attempts []burstAttempt) string {
 		return fmt.Sprintf("%s has not scheduled it for %s; after %s the next %s is tried", last.place(), last.age,
 			formatDuration(after), next)
 	}
+
 	text := fmt.Sprintf("it waits %s at home before it overflows; it has been unschedulable for %s", formatDuration(after),
 		duration.HumanDuration(f.now.Sub(c.LastTransitionTime.Time)))
 	if burst != nil && burst.ClusterAutoscaler == v1alpha1.AutoscalerFirst {
@@ -168,9 +177,11 @@ func (p *placementStatus) print(text *strings.Builder) {
 	if p.WaitingFor != "" {
 		writeField(text, "overflow", "%s", p.WaitingFor)
 	}
+
 	for _, s := range p.Attempts {
 		writeField(text, "sent", "to %s, %s ago, because there was no capacity at home", s.place(), s.age)
 	}
+
 	if p.Moving != "" {
 		writeField(text, "moving", "%s", p.Moving)
 	}

@@ -24,6 +24,7 @@ func placementLines(t *testing.T, change func(*podFacts)) string {
 	f.pod.Annotations = map[string]string{}
 	f.pod.Labels = map[string]string{}
 	change(&f)
+
 	var text strings.Builder
 	for line := range strings.Lines(renderPodReport(t, f)) {
 		for _, name := range []string{"  overflow ", "  sent ", "  moving ", "  last decision "} {
@@ -41,6 +42,7 @@ func TestPodReport_Placement(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	golden.Compare(t, "placement", map[string]string{
 		"explain, waits": placementLines(t, func(*podFacts) {}),
 		"explain, waits longer": placementLines(t, func(f *podFacts) {

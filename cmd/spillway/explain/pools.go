@@ -44,12 +44,14 @@ func (f podFacts) otherPools() (fits []poolFit) {
 		if bound := f.pod.Spec.NodeName; pool.Pool == "" || bound == node.Name || (bound != "" && pool.Peer != f.peerName()) {
 			continue
 		}
+
 		pool.Mismatch = f.poolMismatch(node)
 		if info := nodepool.InfoOf(node); info != nil && info.ExhaustedUntil != nil {
 			pool.ExhaustedUntil = &info.ExhaustedUntil.Time
 		}
 		fits = append(fits, pool)
 	}
+
 	return fits
 }
 
@@ -58,6 +60,7 @@ func (f podFacts) poolMismatch(node *corev1.Node) string {
 	if nodepool.InfoOf(node) == nil {
 		return "the pool is not offered or no longer borrowed"
 	}
+
 	switch o := f.policies.Check(f.namespace, f.pod, node); {
 	case o.Cause == fit.Unknown:
 		return "" // the pod is placed by a controller that can read it
@@ -77,6 +80,7 @@ func (f podFacts) capacityAdvice() (advice []string) {
 	if f.decisionMessage(placement.ReasonNoPeerHasRoom) == "" {
 		return nil
 	}
+
 	grows := map[string]bool{} // for the peers that lack only capacity
 	for i := range f.virtualNodes {
 		node := &f.virtualNodes[i]
@@ -86,6 +90,7 @@ func (f podFacts) capacityAdvice() (advice []string) {
 			grows[node.Labels[v1alpha1.LabelPeer]] = grows[node.Labels[v1alpha1.LabelPeer]] || growing
 		}
 	}
+
 	for _, peer := range slices.Sorted(maps.Keys(grows)) {
 		text := "%s offers only the free capacity of its nodes. To let its autoscaler add nodes: %s"
 		if grows[peer] {
@@ -108,6 +113,7 @@ func (f podFacts) refusals() (messages []string, all bool) {
 			messages = append(messages, message)
 		}
 	}
+
 	return messages, all
 }
 
@@ -129,6 +135,7 @@ func (f podFacts) poolReason(others []poolFit) string {
 		choose := cmp.Or(cmp.Or(p.Spec.Burst, &v1alpha1.Burst{}).Choose, v1alpha1.BurstInOrder)
 		return fmt.Sprintf("OffloadPolicy %s chose it among the pools with capacity (choose: %s)", p.Name, choose)
 	}
+
 	return "the scheduler chose it among the pools that suit the pod"
 }
 
@@ -151,10 +158,12 @@ func diagnosePoolGrowth(f podFacts) *verdict {
 	if c == nil || c.Status != corev1.ConditionFalse || c.Reason != reasonUnschedulable || f.poolName() == "" {
 		return nil
 	}
+
 	info := nodepool.InfoOf(f.node)
 	if info == nil || info.Grows == nil {
 		return nil
 	}
+
 	place := nodepool.PlaceName(f.node)
 	timeout := info.Grows.Timeout()
 	waited := f.now.Sub(c.LastTransitionTime.Time)
@@ -169,6 +178,7 @@ func diagnosePoolGrowth(f podFacts) *verdict {
 			place, formatClock(info.ExhaustedUntil.Time), formatDuration(timeout), strings.TrimSuffix(" for pod "+info.ExhaustedBy, " for pod ")),
 			advice: []string{takeBack, "If this recurs, ask the provider to check the limits of its autoscaler and its cloud quota."}}
 	}
+
 	return &verdict{text: fmt.Sprintf("has been waiting %s for a new node in %s", duration.HumanDuration(waited), place),
 		ok:     waited < timeout,
 		advice: []string{fmt.Sprintf("The provider's autoscaler has %s to add one. After that, %s", formatDuration(timeout), takeBack)}}
@@ -184,6 +194,7 @@ func (s PodReport) printPools(text *strings.Builder) {
 	default:
 		fmt.Fprint(text, "\nOther pools\n")
 	}
+
 	for _, p := range s.Pools {
 		line := cmp.Or(p.Mismatch, "suits the pod")
 		if p.ExhaustedUntil != nil {

@@ -15,6 +15,7 @@ func (f *podFacts) gatherPortability(live *state.Live, targets []state.Target, c
 	if len(targets) == 0 {
 		return
 	}
+
 	services, _ := live.Services(f.pod.Namespace)
 	accounts, _ := live.ServiceAccounts(f.pod.Namespace)
 	in := portability.Input{Pod: f.pod, Namespace: f.pod.Namespace, Policy: f.policies.For(f.pod.Labels), Nodes: cluster.Pointers(f.virtualNodes),

@@ -38,9 +38,11 @@ func (f podFacts) checkTraffic(ctx context.Context, c *cluster.Cluster) trafficR
 			peers = append(peers, f.providers[i].Name)
 		}
 	}
+
 	if len(peers) == 0 {
 		return trafficReport{}
 	}
+
 	network, warning := loadNetwork(ctx, c, f.pod.Namespace)
 	return trafficReport{network.Check([]*corev1.Pod{f.pod}, peers), warning}
 }
@@ -58,6 +60,7 @@ func (r trafficReport) print(text *strings.Builder) {
 	if len(r.Findings) > 0 || r.Incomplete != "" {
 		fmt.Fprint(text, "\nTraffic in a peer\n")
 	}
+
 	for _, f := range r.Findings {
 		label := "lost"
 		if f.Advisory {
@@ -66,6 +69,7 @@ func (r trafficReport) print(text *strings.Builder) {
 		writeField(text, label, "%s", f.Problem)
 		writeField(text, "", "%s", f.Remedy)
 	}
+
 	if r.Incomplete != "" {
 		writeField(text, "unknown", "%s", r.Incomplete)
 	}

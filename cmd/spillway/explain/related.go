@@ -22,6 +22,7 @@ func (f *podFacts) gatherRelated(ctx context.Context, c *cluster.Cluster) error 
 	if f.peerName() == "" {
 		return nil
 	}
+
 	services, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Services(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
 	if err != nil {
 		return cluster.WrapError(c, "list the Services of namespace "+f.pod.Namespace, err)
@@ -33,6 +34,7 @@ func (f *podFacts) gatherRelated(ctx context.Context, c *cluster.Cluster) error 
 		f.related = append(f.related,
 			Dependency{Kind: KindSecret, Name: tokenSecretName(f.pod), Home: presenceMissing, Provider: presenceUnknown})
 	}
+
 	return nil
 }
 
@@ -67,6 +69,7 @@ func (n Dependency) describeRelated() string {
 	if n.Kind == KindSecret {
 		what = "tokens of the pod's ServiceAccount"
 	}
+
 	switch {
 	case n.Provider == PresenceFound && n.Kind == KindSecret:
 		return what + ", at the provider"
@@ -79,6 +82,7 @@ func (n Dependency) describeRelated() string {
 	case n.Provider == presenceMissing:
 		return what + ", not at the provider"
 	}
+
 	if n.Kind == KindSecret {
 		return what + "; follow the pod"
 	}
@@ -101,6 +105,7 @@ func (f podFacts) localEventEntries() []timelineEntry {
 			own = append(own, f.events[i])
 		}
 	}
+
 	list := eventEntries(own, "event")
 	if len(f.twin.events) == 0 {
 		list = append(list, eventEntries(copied, "event at the provider")...)
@@ -116,15 +121,18 @@ func (f podFacts) lastWarning() *timelineEntry {
 			warnings = append(warnings, e)
 		}
 	}
+
 	for i := range f.events {
 		if len(f.twin.events) == 0 && f.isProviderEvent(&f.events[i]) {
 			warnings = append(warnings, f.events[i])
 		}
 	}
+
 	all := eventEntries(warnings, "event at the provider")
 	if len(all) == 0 {
 		return nil
 	}
+
 	last := slices.MaxFunc(all, func(a, b timelineEntry) int {
 		switch {
 		case a.At == nil || b.At == nil:

@@ -13,6 +13,7 @@ func TestSelectingServices(t *testing.T) {
 	service := func(name string, selector map[string]string) corev1.Service {
 		return corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{Selector: selector}}
 	}
+
 	got := selectingServices(pod, []corev1.Service{
 		service("web", map[string]string{"app": "web"}), service("db", map[string]string{"app": "db"}), service("elsewhere", nil),
 		service("both", map[string]string{"app": "web", "tier": "front"}),

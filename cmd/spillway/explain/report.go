@@ -124,12 +124,15 @@ func newPodReport(f podFacts) PodReport {
 		Where:   newLocation(f), Dependencies: f.dependencies, Related: f.related, Pools: f.otherPools(), Warnings: f.warnings}
 	s.Where.Pool = f.poolName()
 	s.Where.PoolReason = f.poolReason(s.Pools)
+
 	for _, next := range append(v.advice, f.pvcAdvice()...) {
 		s.Next = append(s.Next, strings.TrimSpace(next))
 	}
+
 	for _, ref := range f.hiddenServices {
 		s.HiddenServices = append(s.HiddenServices, f.newHiddenService(ref))
 	}
+
 	switch {
 	case f.peerName() != "":
 		s.Twin = newTwin(f)
@@ -141,6 +144,7 @@ func newPodReport(f podFacts) PodReport {
 			s.Peerings = append(s.Peerings, newPeeringStatus(&f.providers[i]))
 		}
 	}
+
 	s.Timeline = timeline(f)
 	s.Traffic = f.traffic
 	return s
@@ -153,16 +157,19 @@ func newLocation(f podFacts) location {
 	for i := range f.virtualNodes {
 		w.VirtualNodes = append(w.VirtualNodes, f.virtualNodes[i].Name)
 	}
+
 	if p := f.policies.For(f.pod.Labels); p != nil {
 		w.Policy = p.Name
 		w.PolicyWhen = string(p.Spec.When)
 	}
+
 	w.Unreadable = f.policies.UnreadablePolicies(f.pod.Labels)
 	if c, ok := f.migrationPlacement(); ok {
 		w.Migration = c.Migration.Name
 		w.MigrationPhase = string(c.Migration.Status.Phase)
 		w.Share = c.Migration.Status.Share
 	}
+
 	w.PlacementReason = f.pod.Annotations[v1alpha1.AnnotationPlacement]
 	if f.namespace != nil {
 		w.NamespaceRefusal = f.namespaceClosedReason()
@@ -170,6 +177,7 @@ func newLocation(f podFacts) location {
 	if allowed, known := f.namespaceAllowsOffload(); known {
 		w.NamespaceAllows = &allowed
 	}
+
 	switch {
 	case w.Node == "":
 		if c := podstatus.Condition(f.pod, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
@@ -184,6 +192,7 @@ func newLocation(f podFacts) location {
 	default:
 		w.NodeKind = "real"
 	}
+
 	if f.node != nil {
 		if _, c := nodeutil.GetNodeCondition(&f.node.Status, corev1.NodeReady); c != nil {
 			w.NodeReady = string(c.Status)
@@ -210,9 +219,11 @@ func newTwin(f podFacts) *Twin {
 		t.Ready = podstatus.IsReady(f.twin.pod)
 		t.PodIP = f.twin.pod.Status.PodIP
 	}
+
 	if f.pod.Status.PodIP != t.PodIP {
 		t.PodIPAtHome = f.pod.Status.PodIP
 	}
+
 	t.Warning = f.lastWarning()
 	if t.Warning != nil && t.Warning.At != nil {
 		t.Warning.age = duration.HumanDuration(f.now.Sub(*t.Warning.At))
@@ -234,6 +245,7 @@ func newPeeringStatus(p *v1alpha1.Peering) peeringStatus {
 			h.Conditions = append(h.Conditions, peeringCondition{kind, string(metav1.ConditionUnknown), "NotSeen", "not reported yet"})
 		}
 	}
+
 	return h
 }
 
@@ -249,6 +261,7 @@ func timeline(f podFacts) []timelineEntry {
 				Source: "provider's condition PodScheduled", Reason: c.Reason, Message: c.Message})
 		}
 	}
+
 	var list []timelineEntry
 	for _, s := range all {
 		if !slices.ContainsFunc(list, func(o timelineEntry) bool { return o.Reason == s.Reason && o.Message == s.Message }) {
@@ -258,6 +271,7 @@ func timeline(f podFacts) []timelineEntry {
 			list = append(list, s)
 		}
 	}
+
 	slices.SortStableFunc(list, func(a, b timelineEntry) int {
 		switch {
 		case a.At != nil && b.At != nil:
@@ -284,11 +298,13 @@ func conditionEntries(pod *corev1.Pod, source string) []timelineEntry {
 		default: // ContainersReady and similar conditions repeat Ready; PodScheduled is reported separately
 			continue
 		}
+
 		if c.Status == bad && (c.Reason != "" || c.Message != "") && c.Reason != "PodCompleted" {
 			list = append(list, timelineEntry{At: console.TimeOf(c.LastTransitionTime), Source: source + string(c.Type),
 				Reason: c.Reason, Message: c.Message})
 		}
 	}
+
 	return list
 }
 
@@ -300,6 +316,7 @@ func containerEntries(pod *corev1.Pod) []timelineEntry {
 		if w := c.State.Waiting; w != nil && w.Reason != "" {
 			list = append(list, timelineEntry{Source: source, Reason: w.Reason, Message: w.Message})
 		}
+
 		for _, terminated := range []*corev1.ContainerStateTerminated{c.State.Terminated, c.LastTerminationState.Terminated} {
 			if terminated != nil && terminated.ExitCode != 0 {
 				list = append(list, timelineEntry{At: console.TimeOf(terminated.FinishedAt), Source: source, Reason: terminated.Reason,
@@ -308,6 +325,7 @@ func containerEntries(pod *corev1.Pod) []timelineEntry {
 			}
 		}
 	}
+
 	return list
 }
 
@@ -329,6 +347,7 @@ func eventEntries(events []corev1.Event, source string) []timelineEntry {
 		}
 		list = append(list, s)
 	}
+
 	return list
 }
 
@@ -354,12 +373,15 @@ func (s PodReport) Details(style console.Style) string {
 	s.printHiddenServices(&text)
 	s.printWarnings(&text)
 	s.Traffic.print(&text)
+
 	for _, p := range s.Peerings {
 		p.print(&text, style)
 	}
+
 	if len(s.Timeline) > 0 {
 		fmt.Fprint(&text, "\nRecent events and conditions\n")
 	}
+
 	for _, entry := range s.Timeline {
 		entry.print(&text)
 	}

@@ -40,6 +40,7 @@ func (f podFacts) exclusions() (messages []string, anyAllowed bool) {
 	if f.namespace == nil {
 		return nil, true
 	}
+
 	unrestricted := f.policies.Restrict(f.namespace, nil, nil)
 	for i := range f.virtualNodes {
 		node := policy.VirtualNode{Peer: f.virtualNodes[i].Labels[v1alpha1.LabelPeer], Labels: f.virtualNodes[i].Labels}
@@ -52,6 +53,7 @@ func (f podFacts) exclusions() (messages []string, anyAllowed bool) {
 			messages = append(messages, why)
 		}
 	}
+
 	return messages, anyAllowed
 }
 
@@ -71,6 +73,7 @@ func (f podFacts) exclusionAdvice() []string {
 	for _, m := range messages[:min(len(messages), maxNamed)] {
 		next = append(next, "A data residency rule applies: "+console.Sentence(m))
 	}
+
 	refusals, _ := f.refusals()
 	if excluded := f.pod.Annotations[v1alpha1.AnnotationExcludedPeers]; len(next)+len(refusals) == 0 && excluded != "" {
 		next = append(next, fmt.Sprintf("When it was created, the annotation %s of its namespace excluded these peers: %s.",
@@ -82,6 +85,7 @@ func (f podFacts) exclusionAdvice() []string {
 	if len(next) == 0 {
 		return nil
 	}
+
 	return append(next, f.allowPeerAdvice())
 }
 
@@ -114,6 +118,7 @@ func diagnoseResidencyViolation(f podFacts) *verdict {
 		return &verdict{text: fmt.Sprintf("stays in the peer %s, but %s", f.peerName(), why),
 			advice: []string{"A cluster administrator corrects the namespace: " + f.ref().Kubectl("edit namespace", f.pod.Namespace)}}
 	}
+
 	return &verdict{text: fmt.Sprintf("is in the peer %s in violation of a data residency rule: %s", f.peerName(), why), advice: []string{
 		"Its copied objects stay there until it terminates. To move it: " + f.kubectl("delete pod", f.pod.Name) +
 			"; spillway migrate moves a whole workload.",

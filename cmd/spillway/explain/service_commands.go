@@ -33,15 +33,18 @@ func (f serviceFacts) exchangeAdvice(p *v1alpha1.Peering) string {
 	if p.Spec.Services != nil {
 		namespaces = slices.Concat(p.Spec.Services.Namespaces, namespaces)
 	}
+
 	list := strings.Join(namespaces, ",")
 	if strings.Contains(list, "*") {
 		list = "'" + list + "'"
 	}
+
 	consumer := f.ref()
 	provider := f.peerRef(p)
 	if p.Spec.Borrow == nil {
 		consumer, provider = provider, consumer
 	}
+
 	text := fmt.Sprintf("To exchange Services of namespace %s with %s: %s --services %s",
 		f.namespace, p.Name, consumer.SpillwayWithRemote(provider, "peer"), list)
 	if peerings.ModeOf(p) != v1alpha1.TunnelModeTunnel {

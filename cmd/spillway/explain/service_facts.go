@@ -56,6 +56,7 @@ func (f serviceFacts) deliveries() []peerDelivery {
 	if f.export == nil || f.exchangeDisabled || f.inTenantNamespace || f.invalidExportMessage() != "" {
 		return nil
 	}
+
 	var list []peerDelivery
 	for i := range f.clusters.Peerings {
 		p := &f.clusters.Peerings[i]
@@ -77,6 +78,7 @@ func (f serviceFacts) deliveries() []peerDelivery {
 		}
 		list = append(list, s)
 	}
+
 	return list
 }
 
@@ -116,6 +118,7 @@ func (f serviceFacts) deliveryTo(p *v1alpha1.Peering) peerDelivery {
 	default:
 		s.Message = "may not have it: " + ready.Message
 	}
+
 	return s
 }
 
@@ -149,6 +152,7 @@ func (f serviceFacts) warnings() []clusterset.Warning {
 	if f.exchangeDisabled || f.inTenantNamespace {
 		return nil
 	}
+
 	var out []clusterset.Warning
 	if f.export != nil && !f.clusters.PeeringsForbidden {
 		var peers []string
@@ -161,10 +165,12 @@ func (f serviceFacts) warnings() []clusterset.Warning {
 	} else if c := f.exportCondition(v1alpha1.ConditionExportEffective); c != nil && c.Status == metav1.ConditionFalse {
 		return []clusterset.Warning{{Reason: c.Reason, Message: c.Message}}
 	}
+
 	out = append(out, clusterset.ServiceWarnings(f.service)...)
 	if f.serviceImport == nil || f.clusters.LocalID == "" {
 		return out
 	}
+
 	imported := clusterset.Import{Spec: f.serviceImport.Spec}
 	for _, s := range f.endpoints {
 		imported.Slices = append(imported.Slices, clusterset.ClusterSlice{
@@ -215,6 +221,7 @@ func (f serviceFacts) exporters() []exporter {
 	if f.serviceImport == nil {
 		return nil
 	}
+
 	var list []exporter
 	for _, c := range f.serviceImport.Status.Clusters {
 		a := exporter{Cluster: f.clusters.NameOf(c.Cluster), ID: c.Cluster}
@@ -228,6 +235,7 @@ func (f serviceFacts) exporters() []exporter {
 				a.Ready += clusterset.CountReady([]*discoveryv1.EndpointSlice{s})
 			}
 		}
+
 		switch {
 		case a.Ready > 0:
 		case dropped:
@@ -238,6 +246,7 @@ func (f serviceFacts) exporters() []exporter {
 		}
 		list = append(list, a)
 	}
+
 	slices.SortFunc(list, func(a, b exporter) int {
 		return cmp.Or(a.sortRank()-b.sortRank(), strings.Compare(a.Cluster, b.Cluster))
 	})
@@ -254,9 +263,11 @@ func (f serviceFacts) noEndpointsReason(name string) (reason, advice string) {
 	case p == nil:
 		return "none of its pods is Ready", ""
 	}
+
 	if up := peerings.Condition(p, v1alpha1.ConditionTunnelUp); up != nil && up.Status != metav1.ConditionTrue {
 		return "the tunnel to it is not up", peerings.Advise(f.flags, p, *up)
 	}
+
 	return "none of its pods is Ready", "To see why no pod is Ready in " + name + ": " +
 		f.peerRef(p).Spillway("explain", "service/"+f.name, "-n", f.namespace)
 }

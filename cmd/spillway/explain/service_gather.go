@@ -31,12 +31,14 @@ func gatherService(ctx context.Context, opts options) (serviceFacts, error) {
 	if err != nil {
 		return serviceFacts{}, err
 	}
+
 	f := serviceFacts{context: home.Context, flags: home.Flags, namespace: namespace, name: opts.name}
 	for _, read := range []func(context.Context, *cluster.Cluster) error{f.readService, f.readExportAndImport} {
 		if err := read(ctx, home); err != nil {
 			return f, err
 		}
 	}
+
 	if f.clusters, err = exchanged.Read(ctx, home); err != nil {
 		return f, err
 	}
@@ -46,11 +48,13 @@ func gatherService(ctx context.Context, opts options) (serviceFacts, error) {
 	if f.service == nil && f.export == nil && f.serviceImport == nil && f.importError == "" {
 		return f, f.notFoundError(ctx, home)
 	}
+
 	f.contexts = peerContexts(raw, f.clusters.Peerings)
 	f.traffic = f.checkTraffic(ctx, home)
 	if d := cluster.ControllerDeployment(ctx, home); d != nil && !hasExchangeFlag(&d.Spec.Template.Spec) {
 		f.exchangeDisabled = true
 	}
+
 	alive, why, err := cluster.ControllerAlive(ctx, home, false)
 	if err == nil && !alive {
 		f.controllerDown = why
@@ -85,6 +89,7 @@ func (f *serviceFacts) readService(ctx context.Context, c *cluster.Cluster) erro
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.WrapError(c, "read namespace "+f.namespace, err)
 	}
+
 	f.namespaceObject = namespace
 	f.inTenantNamespace = namespace != nil && namespace.Labels[v1alpha1.LabelTenant] != ""
 	f.service, err = c.Kube.CoreV1().Services(f.namespace).Get(ctx, f.name, metav1.GetOptions{})
@@ -95,12 +100,14 @@ func (f *serviceFacts) readService(ctx context.Context, c *cluster.Cluster) erro
 	if err != nil {
 		return cluster.WrapError(c, fmt.Sprintf("read Service %s/%s", f.namespace, f.name), err)
 	}
+
 	own, err := c.Kube.DiscoveryV1().EndpointSlices(f.namespace).List(ctx, metav1.ListOptions{
 		LabelSelector: discoveryv1.LabelServiceName + "=" + f.name + ",!" + v1alpha1.LabelExchange,
 	})
 	if err != nil {
 		return cluster.WrapError(c, "list the EndpointSlices of Service "+f.name, err)
 	}
+
 	f.readyEndpoints = clusterset.CountReady(cluster.Pointers(own.Items))
 	return nil
 }
@@ -112,6 +119,7 @@ func (f *serviceFacts) readExportAndImport(ctx context.Context, c *cluster.Clust
 	if err != nil {
 		return err
 	}
+
 	exports, err := client.ServiceExports(f.namespace).List(ctx, cluster.ByName(f.name))
 	f.exchangeDisabled = apierrors.IsNotFound(err)
 	if f.exchangeDisabled {
@@ -120,6 +128,7 @@ func (f *serviceFacts) readExportAndImport(ctx context.Context, c *cluster.Clust
 	if err != nil {
 		return cluster.WrapError(c, "list ServiceExports", err)
 	}
+
 	imports, err := client.ServiceImports(f.namespace).List(ctx, cluster.ByName(f.name))
 	if err != nil {
 		return cluster.WrapError(c, "list ServiceImports", err)
@@ -130,12 +139,14 @@ func (f *serviceFacts) readExportAndImport(ctx context.Context, c *cluster.Clust
 	if len(imports.Items) == 0 {
 		return nil
 	}
+
 	f.serviceImport = &imports.Items[0]
 	endpoints, err := c.Kube.DiscoveryV1().EndpointSlices(f.namespace).List(ctx,
 		metav1.ListOptions{LabelSelector: mcs.LabelServiceName + "=" + f.name})
 	if err != nil {
 		return cluster.WrapError(c, "list the EndpointSlices of ServiceImport "+f.name, err)
 	}
+
 	f.endpoints = endpoints.Items
 	return nil
 }
@@ -151,6 +162,7 @@ func (f *serviceFacts) readImportError(ctx context.Context, c *cluster.Cluster) 
 	if f.exchangeDisabled || f.serviceImport != nil || (!failing && !f.clusters.PeeringsForbidden) {
 		return nil
 	}
+
 	events, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(f.namespace).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.Set{"involvedObject.name": f.name, "reason": clusterset.ReasonImportFailed}.String(),
 	}))
@@ -161,6 +173,7 @@ func (f *serviceFacts) readImportError(ctx context.Context, c *cluster.Cluster) 
 		f.importError = slices.MaxFunc(events.Items,
 			func(a, b corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) }).Message
 	}
+
 	return nil
 }
 
@@ -179,9 +192,11 @@ func (f serviceFacts) notFoundError(ctx context.Context, c *cluster.Cluster) err
 			siblings = append(siblings, list.Items[i].Name)
 		}
 	}
+
 	if hint := suggestName("service", f.name, otherNamespaces, siblings); hint != "" {
 		return console.Problemf(hint, "%s", message)
 	}
+
 	advice := fmt.Sprintf("To list Services: %s. If another cluster has it, export it there: %s",
 		f.ref().Spillway("status services"), f.flags.WithContext("OTHER").Spillway("export", f.name, "-n", f.namespace))
 	if f.exchangeDisabled {

@@ -49,6 +49,7 @@ func (f serviceFacts) describeLocalName() localName {
 	default:
 		u.Target = "to the pods of this cluster, and to other clusters while none of them is Ready"
 	}
+
 	join := f.service.Annotations[v1alpha1.AnnotationJoin]
 	invalid := join != "" && !isValidJoin(join)
 	if u.Join != "" && (join == "" || invalid) {
@@ -61,6 +62,7 @@ func (f serviceFacts) describeLocalName() localName {
 		u.advice = "To let " + u.Name + " route to other clusters while no local pod is Ready: " +
 			f.kubectl("annotate --overwrite service "+f.name+" "+v1alpha1.AnnotationJoin+"="+v1alpha1.JoinFallback)
 	}
+
 	return u
 }
 

@@ -60,6 +60,7 @@ func newServiceReport(f serviceFacts) ServiceReport {
 		s.Import = &importState{Domain: exchanged.Domain(f.namespace, f.name), IPs: f.serviceImport.Spec.IPs,
 			Headless: f.serviceImport.Spec.Type == mcs.Headless, Clusters: f.exporters()}
 	}
+
 	s.Next = f.advice(v)
 	s.Warnings = f.warnings()
 	s.OK = s.OK && len(s.Warnings) == 0
@@ -78,9 +79,11 @@ func (f serviceFacts) advice(v verdict) []string {
 			optional = append(optional, delivery.advice)
 		}
 	}
+
 	for _, a := range f.exporters() {
 		fixes = append(fixes, a.advice)
 	}
+
 	var next []string
 	for _, action := range slices.Concat(fixes, optional, []string{f.describeLocalName().advice}) {
 		if action != "" && !slices.Contains(next, action) {
@@ -113,16 +116,20 @@ func (s ServiceReport) print(w io.Writer) error {
 	if len(s.Warnings) > 0 {
 		fmt.Fprint(&text, "\nWarnings\n")
 	}
+
 	for _, warning := range s.Warnings {
 		fmt.Fprintf(&text, "  %s\n", warning.Message)
 	}
+
 	s.Traffic.print(&text)
 	if len(s.Next) > 0 {
 		fmt.Fprint(&text, "\nWhat you can do\n")
 	}
+
 	for _, next := range s.Next {
 		fmt.Fprintf(&text, "  → %s\n", next)
 	}
+
 	_, err := io.WriteString(w, text.String())
 	return err
 }
@@ -138,11 +145,13 @@ func (s ServiceReport) printExport(text *strings.Builder) {
 	default:
 		writeField(text, "ServiceExport", "%s", s.Name)
 	}
+
 	for _, fact := range [][2]string{{"not valid", e.Refusal}, {"conflict", e.Conflict}, {"controller", e.Message}} {
 		if fact[1] != "" {
 			writeField(text, fact[0], "%s", fact[1])
 		}
 	}
+
 	for _, peer := range e.Peers {
 		writeField(text, peer.Peer, "%s", peer.Message)
 	}
@@ -155,11 +164,13 @@ func (s ServiceReport) printImport(text *strings.Builder) {
 		writeField(text, "ServiceImport", "none")
 		return
 	}
+
 	writeField(text, "name", "%s", i.Domain)
 	address := strings.Join(i.IPs, ", ")
 	if i.Headless {
 		address = corev1.ClusterIPNone + ", it is headless"
 	}
+
 	writeField(text, "address", "%s", cmp.Or(address, "none yet"))
 	for _, a := range i.Clusters {
 		summary := console.Plural(a.Ready, "ready endpoint")

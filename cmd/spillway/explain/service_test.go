@@ -30,6 +30,7 @@ func exportedServiceFacts() serviceFacts {
 	f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionTrue, "")
 	f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, "exported to cloud")
 	f.setDelivery("cloud", v1alpha1.ReasonExportDelivered, "")
+
 	f.serviceImport = &mcs.ServiceImport{ObjectMeta: objectMeta,
 		Spec: mcs.ServiceImportSpec{Type: mcs.ClusterSetIP, IPs: []string{"10.96.0.9"}}}
 	f.serviceImport.Labels = map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
@@ -319,6 +320,7 @@ func TestServiceReport(t *testing.T) {
 		}
 		return text.String()
 	}
+
 	baseline := render(exportedServiceFacts())
 	for name, change := range serviceCases() {
 		f := exportedServiceFacts()

@@ -60,6 +60,7 @@ func diagnoseNotImported(f serviceFacts) *verdict {
 	if f.export == nil {
 		return diagnoseNotExported(f)
 	}
+
 	switch {
 	case f.invalidExportMessage() != "":
 		return &verdict{text: "is not exported: " + f.invalidExportMessage(), advice: []string{f.unexportAdvice()}}
@@ -67,6 +68,7 @@ func diagnoseNotImported(f serviceFacts) *verdict {
 		return &verdict{text: "is not exported yet: no spillwayd controller is running here: " + f.controllerDown,
 			advice: []string{f.logsCommand()}}
 	}
+
 	return &verdict{text: "is not exported yet: the controller has not created a ServiceImport for its ServiceExport",
 		advice: []string{"Wait a few seconds. If this persists: " + f.logsCommand()}}
 }
@@ -83,6 +85,7 @@ func diagnoseNotExported(f serviceFacts) *verdict {
 		return &verdict{text: "is not exported: its labels or annotations request an export, but no Peering exchanges Services of its namespace",
 			advice: f.setupAdvice()}
 	}
+
 	return &verdict{text: "is not exported: there is no ServiceExport for it", ok: true, advice: f.setupAdvice()}
 }
 
@@ -120,10 +123,12 @@ func diagnoseNodeLocal(f serviceFacts) *verdict {
 	if !clusterset.NodeLocal(f.serviceImport.Spec) {
 		return nil
 	}
+
 	text := "is unavailable"
 	if slices.ContainsFunc(f.exporters(), func(a exporter) bool { return a.Cluster == exchanged.Here && a.Ready > 0 }) {
 		text = "is available only on the nodes of this cluster that run one of its pods"
 	}
+
 	return &verdict{
 		text: text + ": it is exported with internalTrafficPolicy: Local, which never routes to another cluster",
 		advice: []string{"In each cluster that exports it: " + f.flags.Kubectl("-n", f.namespace, "patch service", f.name) +
@@ -141,6 +146,7 @@ func diagnoseNoEndpoints(f serviceFacts) *verdict {
 		return &verdict{text: "is not available yet: its ServiceImport lists no cluster that exports it",
 			advice: []string{"Wait a few seconds. If this persists: " + f.logsCommand()}}
 	}
+
 	var names []string
 	for _, a := range all {
 		names = append(names, a.Cluster)
@@ -156,6 +162,7 @@ func diagnoseServing(f serviceFacts) verdict {
 			names = append(names, a.Cluster)
 		}
 	}
+
 	v := verdict{text: fmt.Sprintf("is served by %s: %s", console.Plural(len(names), "cluster"), strings.Join(names, ", "))}
 	problem, next := f.firstProblem()
 	switch {
@@ -169,6 +176,7 @@ func diagnoseServing(f serviceFacts) verdict {
 	default:
 		v.ok = true
 	}
+
 	return v
 }
 
@@ -199,6 +207,7 @@ func (f serviceFacts) firstProblem() (problem string, next []string) {
 	case notReady >= 0:
 		return "not by " + clusterName(exporters[notReady].Cluster) + ": " + exporters[notReady].Reason, nil
 	}
+
 	return "", nil
 }
 
@@ -208,6 +217,7 @@ func (f serviceFacts) setupAdvice() []string {
 	if f.exchangeDisabled && !f.isForeignImport() {
 		next = append(next, "To let Spillway exchange Services, here and in each peer: "+exchanged.HowToEnable(f.ref()))
 	}
+
 	switch all := f.clusters.Peerings; {
 	case f.isExchangedWithAnyPeer(), f.isForeignImport():
 	case len(all) == 0:
@@ -218,6 +228,7 @@ func (f serviceFacts) setupAdvice() []string {
 			next = append(next, f.exchangeAdvice(&all[i]))
 		}
 	}
+
 	if f.export == nil && f.unexportableReason() == "" && !clusterset.SharingOf(f.service).Export {
 		next = append(next, "To export the Service: "+f.exportCommand())
 	}

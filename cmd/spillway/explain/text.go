@@ -21,6 +21,7 @@ func (s PodReport) printLocation(text *strings.Builder) {
 	if w.Pool != "" {
 		writeField(text, "pool", "%s: %s", w.Pool, w.PoolReason)
 	}
+
 	phase := console.OrDash(w.Phase)
 	if w.Ready {
 		phase += ", Ready"
@@ -28,10 +29,12 @@ func (s PodReport) printLocation(text *strings.Builder) {
 	if w.Deleting {
 		phase += ", being deleted"
 	}
+
 	writeField(text, "phase", "%s", phase)
 	if w.Scheduler != "" {
 		writeField(text, "scheduler", "%s", w.Scheduler)
 	}
+
 	switch {
 	case w.NamespaceAllows == nil:
 		writeField(text, "namespace", "%s (no permission to read it)", s.Namespace)
@@ -40,6 +43,7 @@ func (s PodReport) printLocation(text *strings.Builder) {
 	default:
 		writeField(text, "not allowed", "%s", w.NamespaceRefusal)
 	}
+
 	if w.Policy != "" {
 		writeField(text, "policy", "OffloadPolicy %s governs the pod: %s", w.Policy, w.PolicyWhen)
 	}
@@ -54,6 +58,7 @@ func (s PodReport) printLocation(text *strings.Builder) {
 	if w.PlacementReason != "" {
 		writeField(text, "placed", "%s", w.PlacementReason)
 	}
+
 	if w.PolicyViolation != "" && w.NamespaceRefusal == "" {
 		writeField(text, "", "it is no longer allowed there: %s", w.PolicyViolation)
 	}
@@ -62,6 +67,7 @@ func (s PodReport) printLocation(text *strings.Builder) {
 	} else {
 		writeField(text, "toleration", "none for the taint spillway.dev/virtual-node: it is not scheduled to virtual nodes")
 	}
+
 	w.Placement.print(text)
 	if len(w.VirtualNodes) > 0 && w.NodeKind == "" {
 		writeField(text, "virtual nodes", "%s", strings.Join(w.VirtualNodes, ", "))
@@ -95,6 +101,7 @@ func (s PodReport) printTwin(text *strings.Builder) {
 	if t == nil {
 		return
 	}
+
 	fmt.Fprint(text, "\nTwin\n")
 	switch {
 	case t.State == string(PresenceFound):
@@ -115,6 +122,7 @@ func (s PodReport) printTwin(text *strings.Builder) {
 		writeField(text, "pod", "%s, in the provider's tenant namespace for %s", t.Name, s.Namespace)
 		writeField(text, "not inspected", "%s", t.Why)
 	}
+
 	address := t.PodIP
 	switch {
 	case t.PodIPAtHome != "" && t.PodIP != "":
@@ -122,6 +130,7 @@ func (s PodReport) printTwin(text *strings.Builder) {
 	case t.PodIPAtHome != "":
 		address = t.PodIPAtHome + ", as seen here"
 	}
+
 	if address != "" {
 		writeField(text, "address", "%s", address)
 	}
@@ -158,6 +167,7 @@ func (n Dependency) describe(offloaded bool) string {
 	if !offloaded {
 		return text
 	}
+
 	switch n.Provider {
 	case PresenceFound:
 		return text + ", at the provider too"
@@ -166,6 +176,7 @@ func (n Dependency) describe(offloaded bool) string {
 	case PresenceForeign:
 		return text + ", the provider has a different object of that name"
 	}
+
 	return text + "; follows the pod"
 }
 

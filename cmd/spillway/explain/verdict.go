@@ -45,6 +45,7 @@ func firstVerdict(f podFacts) verdict {
 			return *v
 		}
 	}
+
 	return diagnoseRunning(f)
 }
 
@@ -54,6 +55,7 @@ func diagnoseTerminal(f podFacts) *verdict {
 	if name := f.peerName(); name != "" {
 		where = "in the peer " + name
 	}
+
 	switch f.pod.Status.Phase {
 	case corev1.PodSucceeded:
 		return &verdict{text: "has succeeded " + where, ok: true}
@@ -68,6 +70,7 @@ func diagnoseTerminal(f podFacts) *verdict {
 		}
 		return &verdict{text: text, advice: []string{f.kubectl("logs", f.pod.Name)}}
 	}
+
 	return nil
 }
 
@@ -76,6 +79,7 @@ func diagnoseUnscheduled(f podFacts) *verdict {
 	if f.pod.Spec.NodeName != "" {
 		return nil
 	}
+
 	if gate := (corev1.PodSchedulingGate{Name: v1alpha1.GatePlacement}); slices.Contains(f.pod.Spec.SchedulingGates, gate) {
 		v := &verdict{text: "waits for Spillway to place it", advice: []string{
 			"This is quick if a spillwayd controller is running here and the destination has capacity. The pod's Events say what it waits for."}}
@@ -83,6 +87,7 @@ func diagnoseUnscheduled(f podFacts) *verdict {
 			placement.ReasonWaitingForGroup, placement.ReasonNoPeerHasRoom); why != "" {
 			v.advice = []string{console.Sentence(why)}
 		}
+
 		v.advice = append(v.advice, f.constraintAdvice()...)
 		if f.controllerDown != "" {
 			v.text += ", but no spillwayd controller is running here: " + f.controllerDown
@@ -90,10 +95,12 @@ func diagnoseUnscheduled(f podFacts) *verdict {
 		}
 		return v
 	}
+
 	if n := len(f.pod.Spec.SchedulingGates); n > 0 {
 		return &verdict{text: "waits for its scheduling gates: " + gateNames(f.pod),
 			advice: []string{"The scheduler ignores the pod until the owners of the gates remove them."}}
 	}
+
 	v := &verdict{text: "has no node yet", advice: f.schedulingAdvice()}
 	if c := podstatus.Condition(f.pod, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 		v.text += ": the scheduler finds none that fits"
@@ -103,6 +110,7 @@ func diagnoseUnscheduled(f podFacts) *verdict {
 		v.text += ": the scheduler has not processed it"
 		v.advice = append(v.advice, "Wait a moment; if this persists, check that the pod's scheduler is running: "+schedulerName(f.pod))
 	}
+
 	return v
 }
 
@@ -132,20 +140,24 @@ func (f podFacts) schedulingAdvice() []string {
 	if why := f.keptByObject(); why != "" {
 		return []string{"It stays at home: " + console.Sentence(why), f.unpinAdvice()}
 	}
+
 	next := append(f.constraintAdvice(), f.exclusionAdvice()...)
 	refusals, _ := f.refusals()
 	for _, why := range refusals[:min(len(refusals), 3)] {
 		next = append(next, "It would be refused: "+console.Sentence(why))
 	}
+
 	if f.volumes.Migrated {
 		return append(next, f.notReadyAdvice()...) // policies do not apply
 	}
+
 	if p := f.policies.For(f.pod.Labels); p != nil {
 		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c != nil && c.Status == metav1.ConditionFalse {
 			next = append(next, fmt.Sprintf("OffloadPolicy %s %s Correct it: %s", p.Name, console.Sentence(c.Message),
 				f.kubectl("edit", "offloadpolicy "+p.Name)))
 		}
 	}
+
 	if why := f.keptByPolicy(); why != "" {
 		resource := "offloadpolicies"
 		if _, moved := f.migrationPlacement(); moved {
@@ -153,9 +165,11 @@ func (f podFacts) schedulingAdvice() []string {
 		}
 		next = append(next, console.Sentence(why)+" For details: "+f.kubectl("get", resource))
 	}
+
 	if allowed, known := f.namespaceAllowsOffload(); known && !allowed {
 		next = append(next, "To allow offloading in the namespace: "+f.labelNamespaceCommand())
 	}
+
 	if why := f.decisionMessage(placement.ReasonWaitingForGroup, placement.ReasonWithGroup); why != "" {
 		next = append(next, "It is placed with its group: "+console.Sentence(why))
 	} else if why := f.burstMessage(); why != "" {
@@ -165,6 +179,7 @@ func (f podFacts) schedulingAdvice() []string {
 		next = append(next, fmt.Sprintf("To let this pod be bound to a virtual node, give it (in its Deployment, Job, …) the toleration "+
 			"{key: %s, operator: Exists, effect: NoSchedule}", v1alpha1.TaintVirtualNode))
 	}
+
 	return append(next, f.notReadyAdvice()...)
 }
 
@@ -209,6 +224,7 @@ func diagnoseLocal(f podFacts) *verdict {
 		return &verdict{text: fmt.Sprintf("is bound to node %s, which you have no permission to read", f.pod.Spec.NodeName),
 			advice: []string{"Ask an administrator for permission to get nodes and peerings.spillway.dev."}}
 	}
+
 	where := "in this cluster, on the real node " + f.pod.Spec.NodeName
 	if podstatus.IsReady(f.pod) {
 		v := &verdict{text: "runs " + where + ": " + f.localReason(), ok: true}
@@ -217,6 +233,7 @@ func diagnoseLocal(f podFacts) *verdict {
 		}
 		return v
 	}
+
 	v := &verdict{text: "is scheduled " + where + ", but is not Ready", advice: []string{f.kubectl("describe pod", f.pod.Name)}}
 	if message := waitingMessage(f.pod); message != "" {
 		v.text += ": " + message
@@ -246,5 +263,6 @@ func (f podFacts) localReason() string {
 	case !f.toleratesVirtualNode():
 		return "it does not tolerate the taint of virtual nodes"
 	}
+
 	return "the scheduler preferred that node"
 }

@@ -28,6 +28,7 @@ func diagnoseNotAllowed(f podFacts) *verdict {
 	if !reported && (!known || allowed || hasRun(f.pod)) {
 		return nil
 	}
+
 	v := &verdict{text: fmt.Sprintf("is bound to the virtual node %s but may not be offloaded", f.pod.Spec.NodeName)}
 	if reported && (allowed || !known) {
 		v.text += ": " + c.Message
@@ -39,6 +40,7 @@ func diagnoseNotAllowed(f podFacts) *verdict {
 	if owner := metav1.GetControllerOf(f.pod); owner != nil && owner.Kind == "DaemonSet" {
 		return v // the condition's message says what to change
 	}
+
 	v.advice = append(v.advice, fmt.Sprintf("To keep it here: remove the toleration of %s from the pod's template, then %s",
 		v1alpha1.TaintVirtualNode,
 		f.kubectl("delete pod", f.pod.Name)))
@@ -52,6 +54,7 @@ func diagnosePeerLost(f podFacts) *verdict {
 		return &verdict{text: prefix + "there is no Peering of that name that borrows",
 			advice: []string{"The virtual node is orphaned; check the Peerings: " + f.ref().Spillway("status")}}
 	}
+
 	var since string
 	if f.node != nil {
 		_, ready := nodeutil.GetNodeCondition(&f.node.Status, corev1.NodeReady)
@@ -65,6 +68,7 @@ func diagnosePeerLost(f podFacts) *verdict {
 	} else if f.peering == nil || peerings.IsConditionTrue(f.peering, v1alpha1.ConditionNodeReady) {
 		return nil
 	}
+
 	v := &verdict{text: prefix + "the peer is unreachable" + since + "; the pod keeps its last known status and may still be running"}
 	if f.controllerDown != "" {
 		v.text = prefix + "no spillwayd controller is running here" + since + ": " + f.controllerDown
@@ -75,6 +79,7 @@ func diagnosePeerLost(f podFacts) *verdict {
 		v.text += fmt.Sprintf("; OffloadPolicy %s recreates it elsewhere once the peer has been unreachable for %s",
 			f.policyVerdict().Policy, after)
 	}
+
 	why, advice := peerings.ExplainNotReady(f.flags, f.peering, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 	v.advice = []string{console.Sentence(why) + " " + advice}
 	if f.pod.DeletionTimestamp != nil {
@@ -92,6 +97,7 @@ func diagnoseTerminating(f podFacts) *verdict {
 	if f.pod.DeletionTimestamp == nil {
 		return nil
 	}
+
 	v := &verdict{text: "is being deleted; it is removed when its twin in the peer " + f.peerName() + " has terminated",
 		ok: f.now.Before(f.pod.DeletionTimestamp.Time)}
 	if !v.ok {
@@ -102,6 +108,7 @@ func diagnoseTerminating(f podFacts) *verdict {
 		v.ok = false
 		v.advice = append(v.advice, f.controllerAdvice())
 	}
+
 	return v
 }
 
@@ -121,6 +128,7 @@ func diagnoseRejected(f podFacts) *verdict {
 	if c == nil || c.Status != corev1.ConditionFalse {
 		return nil
 	}
+
 	const retryNote = "Spillway retries every 30 s."
 	peer := f.peerName()
 	message := c.Message
@@ -149,6 +157,7 @@ func diagnoseRejected(f podFacts) *verdict {
 		return &verdict{text: fmt.Sprintf("cannot be created in the peer %s: %s", peer, message),
 			advice: []string{"Another object in the tenant namespace has this name; rename yours, or ask the provider who owns it. " + retryNote}}
 	}
+
 	return &verdict{text: fmt.Sprintf("was refused by the peer %s: %s", peer, message),
 		advice: []string{rejectionAdvice(peer, message) + " " + retryNote}}
 }
@@ -173,6 +182,7 @@ func diagnoseDependencies(f podFacts) *verdict {
 	if podstatus.IsReady(f.pod) {
 		return nil
 	}
+
 	for _, n := range f.dependencies {
 		object := n.Kind + " " + n.Name
 		switch {
@@ -193,6 +203,7 @@ func diagnoseDependencies(f podFacts) *verdict {
 				advice: []string{"Wait a few seconds. Tokens of ServiceAccounts (type kubernetes.io/service-account-token) never leave the cluster: do not mount them."}}
 		}
 	}
+
 	return nil
 }
 
@@ -202,6 +213,7 @@ func diagnoseContainers(f podFacts) *verdict {
 	if message == "" {
 		return nil
 	}
+
 	next := f.kubectl("logs", f.pod.Name+" --all-containers")
 	switch {
 	case strings.Contains(message, "ImagePull"), strings.Contains(message, "ErrImage"):
@@ -226,6 +238,7 @@ func waitingMessage(pod *corev1.Pod) string {
 		}
 		messages = append(messages, text)
 	}
+
 	return strings.Join(messages, "; ")
 }
 
@@ -242,6 +255,7 @@ func diagnoseMissingTwin(f podFacts) *verdict {
 		return &verdict{text: fmt.Sprintf("has no twin yet: the pod %s/%s already exists in the provider", f.twin.namespace, f.pod.Name),
 			advice: []string{"The twin of an earlier pod of this name must terminate first. If Spillway did not create that pod, ask the provider who owns it."}}
 	}
+
 	return &verdict{text: fmt.Sprintf("has no twin in the peer %s yet", f.peerName()),
 		advice: []string{"Wait a few seconds; if this persists: " + f.ref().ControllerLogs()}}
 }
@@ -252,6 +266,7 @@ func diagnoseRunning(f podFacts) verdict {
 	if f.twin.pod != nil && f.twin.pod.Spec.NodeName != "" {
 		text += ", on node " + f.twin.pod.Spec.NodeName + " there"
 	}
+
 	switch c := podstatus.Condition(f.pod, corev1.PodReady); {
 	case podstatus.IsReady(f.pod):
 		return verdict{text: text, ok: true}
@@ -260,6 +275,7 @@ func diagnoseRunning(f podFacts) verdict {
 	case c != nil && c.Message != "":
 		return verdict{text: text + ", but is not Ready: " + c.Message, advice: []string{f.kubectl("logs", f.pod.Name+" --all-containers")}}
 	}
+
 	return verdict{text: text + ", but is not Ready", advice: []string{f.kubectl("logs", f.pod.Name+" --all-containers")}}
 }
 
@@ -274,6 +290,7 @@ func (f podFacts) diagnoseStarting() verdict {
 	if c := podstatus.Condition(f.pod, corev1.PodScheduled); c != nil && !c.LastTransitionTime.IsZero() {
 		boundAt = c.LastTransitionTime
 	}
+
 	if age := f.now.Sub(boundAt.Time); !boundAt.IsZero() && age > slowStartThreshold {
 		v.ok = false
 		v.text += fmt.Sprintf(", %s after it was bound", duration.HumanDuration(age))
@@ -282,5 +299,6 @@ func (f podFacts) diagnoseStarting() verdict {
 			v.advice = append(v.advice, "To see the provider's Events and conditions, add --remote-context.")
 		}
 	}
+
 	return v
 }

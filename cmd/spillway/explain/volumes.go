@@ -21,6 +21,7 @@ func (f *podFacts) gatherPVCWarnings(ctx context.Context, c *cluster.Cluster) er
 	if hasRun(f.pod) {
 		return nil
 	}
+
 	for _, name := range slices.Concat(translate.Claims(&f.pod.Spec), translate.EphemeralClaims(f.pod)) {
 		events, err := listPVCWarnings(ctx, c, f.pod.Namespace, name)
 		if err != nil {
@@ -38,6 +39,7 @@ func listPVCWarnings(ctx context.Context, c *cluster.Cluster, namespace, name st
 	if pvcs == nil || len(pvcs.Items) == 0 {
 		return nil, err
 	}
+
 	selector := fields.Set{"involvedObject.uid": string(pvcs.Items[0].UID), "type": corev1.EventTypeWarning}
 	events, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(namespace).List(ctx,
 		metav1.ListOptions{FieldSelector: selector.String()}))
@@ -61,6 +63,7 @@ func (f podFacts) pvcAdvice() []string {
 			latest[name] = s
 		}
 	}
+
 	var out []string
 	for _, name := range names {
 		out = append(out, fmt.Sprintf("The latest Warning of PVC %s is %s: %s", name, latest[name].Reason, latest[name].Message))
@@ -100,6 +103,7 @@ func diagnoseVolumes(f podFacts) *verdict {
 	case v.Constraint == volumes.Unknown:
 		return f.volumeVerdict("waits for a volume: ")
 	}
+
 	return nil
 }
 

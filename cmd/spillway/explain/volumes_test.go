@@ -25,6 +25,7 @@ func explainWithPVC(when v1alpha1.OffloadWhen, pvc string, change func(*podFacts
 		PVs: []*corev1.PersistentVolume{{ObjectMeta: metav1.ObjectMeta{Name: "pv",
 			Labels: map[string]string{v1alpha1.LabelPeer: "edge"}}}},
 	}
+
 	for name, spec := range map[string]corev1.PersistentVolumeClaimSpec{
 		"uploads": {StorageClassName: new("nfs")}, "source": {VolumeName: "pv"}, "new": {StorageClassName: new("spillway")},
 		"copy": {StorageClassName: new("spillway"),
@@ -32,6 +33,7 @@ func explainWithPVC(when v1alpha1.OffloadWhen, pvc string, change func(*podFacts
 	} {
 		s.PVCs = append(s.PVCs, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: spec})
 	}
+
 	addTransferred(s)
 	f := offloadedPodFacts()
 	f.setPolicy(v1alpha1.OffloadPolicySpec{When: when})
@@ -40,6 +42,7 @@ func explainWithPVC(when v1alpha1.OffloadWhen, pvc string, change func(*podFacts
 		f.pod.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: pvc}}}}
 		f.setVolumes(s)
 	}
+
 	report := newPodReport(f)
 	lines := append([]string{report.Verdict}, report.Next...)
 	if p := newPlacementStatus(f); p != nil && p.Volume != "" {
@@ -61,6 +64,7 @@ func addTransferred(s *volumes.Snapshot) {
 		case "moved":
 			pv.Labels = map[string]string{v1alpha1.LabelPeer: offloadedPodFacts().peerName()}
 		}
+
 		s.PVCs = append(s.PVCs, pvc)
 		s.PVs = append(s.PVs, pv)
 	}

@@ -51,26 +51,31 @@ func explainWorkload(ctx context.Context, opts options) (printer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r := &workloadReport{Command: "explain", Context: home.Context, Kind: opts.kind, Namespace: namespace, Name: opts.name}
 	pods, err := r.readPods(ctx, home)
 	if err != nil {
 		return nil, err
 	}
+
 	live := home.Read(ctx)
 	r.Places = podview.ReadCluster(live).Places(pods)
 	if live.Err() != nil {
 		return nil, live.Err()
 	}
+
 	r.OK = r.Failure == ""
 	if len(pods) == 0 {
 		return r, nil
 	}
+
 	opts.namespace = namespace
 	opts.name = choosePod(r.Places, pods).Name
 	facts, err := readPodFacts(ctx, raw, home, opts)
 	if err != nil {
 		return nil, err
 	}
+
 	r.Pod = new(newPodReport(facts))
 	r.OK = r.OK && r.Pod.OK
 	return r, nil
@@ -82,12 +87,14 @@ func (r *workloadReport) readPods(ctx context.Context, c *cluster.Cluster) ([]*c
 	if r.Kind == "Job" || r.Kind == "CronJob" {
 		client = c.Kube.BatchV1().RESTClient()
 	}
+
 	resource := strings.ToLower(r.Kind) + "s"
 	data, err := client.Get().Namespace(r.Namespace).Resource(resource).Name(r.Name).SetHeader("Accept", "application/json").Do(ctx).Raw()
 	if apierrors.IsNotFound(err) {
 		return nil, console.Problemf("To list them: "+c.Ref().Kubectl("get", resource, "-n", r.Namespace),
 			"there is no %s %q in namespace %q of %s", r.Kind, r.Name, r.Namespace, c.Title())
 	}
+
 	var workload appsv1.ReplicaSet // all kinds but CronJob have its selector and conditions
 	if err == nil {
 		err = json.Unmarshal(data, &workload)
@@ -98,15 +105,18 @@ func (r *workloadReport) readPods(ctx context.Context, c *cluster.Cluster) ([]*c
 	if r.Kind == "CronJob" {
 		return readCronJobPods(ctx, c, &workload)
 	}
+
 	for _, condition := range workload.Status.Conditions {
 		if condition.Type == appsv1.ReplicaSetReplicaFailure && condition.Status == corev1.ConditionTrue {
 			r.Failure = condition.Message
 		}
 	}
+
 	list, err := c.Kube.CoreV1().Pods(r.Namespace).List(ctx, metav1.ListOptions{LabelSelector: metav1.FormatLabelSelector(workload.Spec.Selector)})
 	if err != nil {
 		return nil, cluster.WrapError(c, "list pods", err)
 	}
+
 	// The selectors of two workloads can overlap, so a pod that matches may belong to another workload.
 	return slices.DeleteFunc(cluster.Pointers(list.Items), func(pod *corev1.Pod) bool {
 		kind, name := podview.Controller(pod)
@@ -120,10 +130,12 @@ func readCronJobPods(ctx context.Context, c *cluster.Cluster, cronJob metav1.Obj
 	if err != nil {
 		return nil, cluster.WrapError(c, "list Jobs", err)
 	}
+
 	owned := map[string]bool{}
 	for _, job := range cluster.Pointers(jobs.Items) {
 		owned[string(job.UID)] = metav1.IsControlledBy(job, cronJob)
 	}
+
 	pods, err := c.Kube.CoreV1().Pods(cronJob.GetNamespace()).List(ctx, metav1.ListOptions{LabelSelector: batchv1.ControllerUidLabel})
 	if err != nil {
 		return nil, cluster.WrapError(c, "list pods", err)
@@ -148,12 +160,14 @@ func choosePod(places []podview.Place, all []*corev1.Pod) *corev1.Pod {
 			case place.Peer != "":
 				rank = 3
 			}
+
 			if rank > highest {
 				chosen = pod
 				highest = rank
 			}
 		}
 	}
+
 	return chosen
 }
 
@@ -169,6 +183,7 @@ func (r *workloadReport) print(w io.Writer) error {
 	if r.Pod == nil {
 		return nil
 	}
+
 	fmt.Fprintln(w)
 	return r.Pod.print(w)
 }

@@ -27,11 +27,13 @@ func TestReadPods_Jobs(t *testing.T) {
 			{"metadata": {"name": "report-2", "labels": {"batch.kubernetes.io/controller-uid": "2"}}},
 			{"metadata": {"name": "manual", "labels": {"batch.kubernetes.io/controller-uid": "3"}, "ownerReferences": [{"uid": "3", "controller": true}]}}]}`,
 	}
+
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = io.WriteString(w, responses[r.URL.Path])
 	}))
 	defer server.Close()
+
 	c := &cluster.Cluster{Kube: kubernetes.NewForConfigOrDie(&rest.Config{Host: server.URL})}
 	for _, tc := range []struct {
 		kind, name string
@@ -42,10 +44,12 @@ func TestReadPods_Jobs(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var got []string
 			for _, pod := range pods {
 				got = append(got, pod.Name)
 			}
+
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("pods of %s/%s (-want +got):\n%s", tc.kind, tc.name, diff)
 			}

@@ -71,11 +71,13 @@ func obsoleteCopies(peers []legacyPeer, namespaces map[string]*homeNamespace) []
 			active = active || t.running || allowsPods
 			tenants = append(tenants, t)
 		}
+
 		for _, t := range tenants {
 			t.grant = t.grant.WithActive(active)
 			out = append(out, t.obsolete()...)
 		}
 	}
+
 	slices.SortFunc(out, func(a, b obsoleteCopy) int {
 		return cmp.Or(cmp.Compare(a.Peer, b.Peer), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Kind, b.Kind),
 			cmp.Compare(a.Name, b.Name))
@@ -100,27 +102,32 @@ func newTenantNamespace(peer legacyPeer, home *homeNamespace) *tenantNamespace {
 	disabled := func(kind residency.Kind, name string) bool { return home.objects[objectRef{kind, name}].disabled }
 	t.set = state.LegacySet(home.policies, home.migrations).Restrict(home.Namespace, []*v1alpha1.Peering{peer.peering}, disabled)
 	at := policy.VirtualNode{Peer: peer.peering.Name, Labels: peer.node.Labels}
+
 	// A peer that offers no node reports no labels either.
 	labelsKnown := peer.node.Labels[corev1.LabelArchStable] != "" || !peer.node.Status.Allocatable.Pods().IsZero()
 	current := t.set // a legacy controller ignores transferred volumes
 	if peer.transferred[home.Name] {
 		current = current.WithTransfers(nil, []string{peer.peering.Name})
 	}
+
 	t.grant = current.Grant(home.Namespace, peer.peering, at, labelsKnown)
 	for _, pod := range peer.pods[home.Name] {
 		if cluster.IsDaemonSetPod(pod) {
 			continue
 		}
+
 		allowed := t.set.Evaluate(home.Namespace, pod, at).Refusal == "" && t.set.KeptAtHome(&pod.Spec) == ""
 		running := hasTwin(pod)
 		t.bound = true
 		t.running = t.running || running
+
 		for _, ref := range references(pod) {
 			t.referred[ref] = true
 			t.wanted[ref] = t.wanted[ref] || allowed
 			t.inUse[ref] = t.inUse[ref] || running
 		}
 	}
+
 	return t
 }
 
@@ -140,6 +147,7 @@ func references(pod *corev1.Pod) []objectRef {
 		}
 		refs = append(refs, objectRef{kind, r.Name})
 	}
+
 	if translate.NeedsTokenSecret(&pod.Spec) {
 		refs = append(refs, objectRef{residency.Token, translate.TokenSecretName(pod.UID)})
 	}
@@ -156,6 +164,7 @@ func (t *tenantNamespace) obsolete() []obsoleteCopy {
 			}
 		}
 	}
+
 	var out []obsoleteCopy
 	for ref, ifIngresses := range t.legacyCopies() {
 		if !t.isRetained(ref) {

@@ -26,6 +26,7 @@ func findObsoleteCopies(ctx context.Context, c *cluster.Cluster) ([]obsoleteCopy
 	if err != nil || len(peers) == 0 {
 		return nil, err
 	}
+
 	namespaces, err := readNamespaces(ctx, c, peers)
 	if err != nil {
 		return nil, err
@@ -61,6 +62,7 @@ func readLegacyPeers(ctx context.Context, c *cluster.Cluster) ([]legacyPeer, err
 	if err != nil {
 		return nil, err
 	}
+
 	var peers []legacyPeer
 	core := c.Kube.CoreV1()
 	for _, p := range legacy {
@@ -77,6 +79,7 @@ func readLegacyPeers(ctx context.Context, c *cluster.Cluster) ([]legacyPeer, err
 		}); err != nil {
 			return nil, err
 		}
+
 		if err := forEach(ctx, "persistentvolumes", core.PersistentVolumes().List, ofPeer, func(pv *corev1.PersistentVolume) {
 			if pv.Spec.ClaimRef != nil {
 				peer.volumes[pv.Spec.ClaimRef.Namespace] = true
@@ -89,6 +92,7 @@ func readLegacyPeers(ctx context.Context, c *cluster.Cluster) ([]legacyPeer, err
 		}
 		peers = append(peers, peer)
 	}
+
 	return peers, nil
 }
 
@@ -106,6 +110,7 @@ func readNamespaces(ctx context.Context, c *cluster.Cluster, peers []legacyPeer)
 	}); err != nil {
 		return nil, err
 	}
+
 	namespaces := map[string]*homeNamespace{}
 	err := forEach(ctx, "namespaces", c.Kube.CoreV1().Namespaces().List, metav1.ListOptions{}, func(ns *corev1.Namespace) {
 		relevant := ns.Labels[v1alpha1.LabelOffload] != "" || len(policies[ns.Name])+len(migrations[ns.Name]) > 0
@@ -127,6 +132,7 @@ func readObjects(ctx context.Context, c *cluster.Cluster, namespaces map[string]
 	if err != nil {
 		return fmt.Errorf("create metadata client: %w", err)
 	}
+
 	for _, source := range []struct {
 		kind     residency.Kind
 		resource schema.GroupVersionResource
@@ -146,6 +152,7 @@ func readObjects(ctx context.Context, c *cluster.Cluster, namespaces map[string]
 			return err
 		}
 	}
+
 	if err := forEach(ctx, "endpointslices", c.Kube.DiscoveryV1().EndpointSlices("").List, metav1.ListOptions{},
 		func(o *discoveryv1.EndpointSlice) {
 			if ns := namespaces[o.Namespace]; ns != nil {
@@ -154,6 +161,7 @@ func readObjects(ctx context.Context, c *cluster.Cluster, namespaces map[string]
 		}); err != nil {
 		return err
 	}
+
 	return forEach(ctx, "ingresses", c.Kube.NetworkingV1().Ingresses("").List, metav1.ListOptions{}, func(o *networkingv1.Ingress) {
 		if ns := namespaces[o.Namespace]; ns != nil {
 			ns.ingresses = append(ns.ingresses, o)

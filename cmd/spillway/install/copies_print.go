@@ -25,8 +25,10 @@ func (i *installRun) reportObsoleteCopies(ctx context.Context) {
 	if i.current == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, min(copiesTimeout, i.options.timeout/4))
 	defer cancel()
+
 	var err error
 	if i.obsolete, err = findObsoleteCopies(ctx, i.home); err != nil {
 		i.obsoleteError = strings.Join(strings.Fields(cluster.StatusMessage(err)), " ")
@@ -36,6 +38,7 @@ func (i *installRun) reportObsoleteCopies(ctx context.Context) {
 	if len(i.obsolete) == 0 {
 		return
 	}
+
 	count := fmt.Sprintf("%d copies", len(i.obsolete))
 	if len(i.obsolete) == 1 {
 		count = "1 copy"
@@ -48,6 +51,7 @@ func (i *installRun) reportObsoleteCopies(ctx context.Context) {
 			count, i.home.Flags.Spillway("audit"))
 		return
 	}
+
 	i.steps.Note("the upgrade would remove %s from peers that may not have them; running pods keep what they use:", count)
 	for _, line := range copiesTable(i.obsolete) {
 		i.steps.Note("  %s", line)
@@ -74,6 +78,7 @@ func copiesTable(copies []obsoleteCopy) []string {
 		}
 		footer = append(footer, "For every name, add -o json.")
 	}
+
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 	fmt.Fprint(table, strings.Join(rows, "\n"))
@@ -97,5 +102,6 @@ func summarizeCopies(copies []obsoleteCopy) []string {
 			clear(counts)
 		}
 	}
+
 	return rows
 }

@@ -37,12 +37,14 @@ func newShop() *shop {
 	peering.Spec.Tunnel = &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel}
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-edge",
 		Labels: map[string]string{v1alpha1.LabelPeer: "edge", corev1.LabelArchStable: "amd64"}}}
+
 	ns := &homeNamespace{
 		Namespace: &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{}}},
 		policies:  []*v1alpha1.OffloadPolicy{{Spec: v1alpha1.OffloadPolicySpec{Peers: []v1alpha1.PeerChoice{{Name: "cloud"}}}}},
 		objects: map[objectRef]objectFlags{{residency.Service, "web"}: {}, {residency.NetworkPolicy, "deny"}: {},
 			{residency.Secret, "db"}: {}, {residency.Secret, "tls"}: {}},
 	}
+
 	edge := legacyPeer{peering, node, map[string][]*corev1.Pod{}, map[string]bool{}, map[string]bool{}}
 	return &shop{edge, ns, map[string]*homeNamespace{"shop": ns}}
 }
@@ -194,6 +196,7 @@ func TestCopiesTable_SummarizesALongList(t *testing.T) {
 			obsoleteCopy{"edge", ns, residency.Secret, "b", false},
 			obsoleteCopy{"edge", ns, residency.Service, "web", false})
 	}
+
 	got := copiesTable(copies)
 	want := []string{"PEER   NAMESPACE   COPIES", "edge   ns-00       secret: 2, service: 1",
 		"edge   ns-29       secret: 2, service: 1", "and 2 more", "For every name, add -o json."}
@@ -252,6 +255,7 @@ func TestReportObsoleteCopies(t *testing.T) {
 				(result.ObsoleteCopiesError != "") != strings.Contains(test.want, "cannot list") {
 				t.Errorf("result: %+v", result)
 			}
+
 			for _, path := range c.Home.Reads() {
 				if (strings.Contains(path, "/secrets") || strings.Contains(path, "/configmaps")) &&
 					!strings.HasSuffix(path, " (metadata)") {

@@ -38,6 +38,7 @@ func parseCorefile(text string) directives {
 			open = open[:len(open)-1]
 			continue
 		}
+
 		opens := words[len(words)-1] == "{"
 		if opens {
 			words = words[:len(words)-1]
@@ -45,12 +46,14 @@ func parseCorefile(text string) directives {
 		if len(words) == 0 || slices.Contains(words, "{") || slices.Contains(words, "}") {
 			return nil
 		}
+
 		parent := open[len(open)-1]
 		parent.block = append(parent.block, directive{words: words})
 		if opens {
 			open = append(open, &parent.block[len(parent.block)-1])
 		}
 	}
+
 	if len(open) > 1 {
 		return nil
 	}
@@ -103,11 +106,13 @@ func clustersetBlock(sibling directive, plugin string, options ...string) string
 		}
 		fmt.Fprintf(&b, "    %s\n", plugin)
 	}
+
 	for _, d := range sibling.block {
 		if d.words[0] == "bind" {
 			write(d.String(), d.options())
 		}
 	}
+
 	write(plugin, options)
 	return b.String() + "}\n"
 }
@@ -140,6 +145,7 @@ func withoutSharedMulticluster(corefile string) string {
 		}
 		lines = append(lines, line)
 	}
+
 	return strings.Join(lines, "")
 }
 
@@ -153,6 +159,7 @@ func requiresServiceImports(corefile string) bool {
 			uses++
 		}
 	}
+
 	for _, server := range parseCorefile(corefile) {
 		zone, _ := server.address()
 		isolated := zone == clusterset.Domain && len(server.words) == 1 && !server.block.has("ready") && !server.block.has("import")

@@ -46,6 +46,7 @@ func DetachCoreDNS(ctx context.Context, c *cluster.Cluster) (changed bool, err e
 	if err != nil {
 		return false, cluster.WrapError(c, "list the ConfigMaps of kube-system", err)
 	}
+
 	var edited *corev1.ConfigMap
 	for i := range list.Items {
 		config := &list.Items[i]
@@ -61,9 +62,11 @@ func DetachCoreDNS(ctx context.Context, c *cluster.Cluster) (changed bool, err e
 				"ConfigMap %s has the option multicluster, with which new pods of CoreDNS do not become ready once Spillway's RBAC is gone", config.Name)
 		}
 	}
+
 	if edited == nil {
 		return false, nil
 	}
+
 	_, err = configMaps.Update(ctx, edited, metav1.UpdateOptions{})
 	return err == nil, cluster.WrapError(c, "write ConfigMap "+dnsName, err)
 }
@@ -83,11 +86,13 @@ func (i *installRun) configureDNS(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	dns, err := i.readCoreDNS(ctx)
 	if err != nil {
 		i.steps.Note("Exported Services do not resolve here: the cluster DNS is not CoreDNS, or you may not read its configuration. Forward the zone to Spillway's agents: docs/guides/services.md#names")
 		return nil
 	}
+
 	switch edit, err := dns.plan(i.nameserver(ctx)); {
 	case err != nil:
 		i.steps.Warned("CoreDNS is unchanged", err.Error())
@@ -102,6 +107,7 @@ func (i *installRun) configureDNS(ctx context.Context) error {
 			return err
 		}
 	}
+
 	i.checkNodeLocalDNS(ctx)
 	return nil
 }
@@ -118,6 +124,7 @@ func (i *installRun) readCoreDNS(ctx context.Context) (dns coreDNS, err error) {
 		dns.custom = &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: customDNSName}}
 		err = nil
 	}
+
 	return dns, err
 }
 
@@ -130,14 +137,17 @@ func (i *installRun) checkNodeLocalDNS(ctx context.Context) {
 		if err != nil {
 			continue
 		}
+
 		block, missing := nodeLocalBlock(config.Data[corefileKey])
 		if !missing {
 			continue
 		}
+
 		i.steps.Warned("NodeLocal DNSCache",
 			"it does not forward "+clusterset.Domain+" to CoreDNS, so pods cannot resolve exported Services")
 		i.steps.Note("Add a server block for the zone to its Corefile (docs/guides/services.md#nodelocal-dnscache): %s",
 			i.home.Ref().Kubectl("-n kube-system edit configmap", name))
+
 		for line := range strings.Lines(block) {
 			i.steps.Note("  %s", strings.TrimSuffix(line, "\n"))
 		}
@@ -159,6 +169,7 @@ func (i *installRun) editDNS(ctx context.Context, edit *dnsEdit, server *appsv1.
 	if config.Data == nil {
 		config.Data = map[string]string{}
 	}
+
 	config.Data[edit.key] = edit.value
 	configMaps := i.home.Kube.CoreV1().ConfigMaps(config.Namespace)
 	if config.ResourceVersion == "" {
@@ -169,6 +180,7 @@ func (i *installRun) editDNS(ctx context.Context, edit *dnsEdit, server *appsv1.
 	if err != nil {
 		return "", cluster.WrapError(i.home, "write ConfigMap "+config.Name, err)
 	}
+
 	i.steps.Changed = true
 	if !edit.restart {
 		return "changed; it reloads ConfigMap " + config.Name + " within about two minutes", nil
@@ -179,13 +191,16 @@ func (i *installRun) editDNS(ctx context.Context, edit *dnsEdit, server *appsv1.
 	if err == nil {
 		return "changed and restarted", nil
 	}
+
 	revertCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cluster.RequestTimeout)
 	defer cancel()
+
 	if revertErr := i.revertDNS(revertCtx, edit); revertErr != nil {
 		return "", console.Problemf("Restore its previous configuration: "+
 			i.home.Flags.Kubectl("edit configmap", config.Name, "-n kube-system"),
 			"CoreDNS does not work with its new configuration (%s), and the change could not be reverted: %s", err, revertErr)
 	}
+
 	return "", console.Problemf("See why in the logs of its pods: "+i.home.Flags.Kubectl("logs -n kube-system deployment/coredns"),
 		"CoreDNS does not start with its new configuration, so the change was reverted: %s", err)
 }
@@ -195,6 +210,7 @@ func (i *installRun) revertDNS(ctx context.Context, edit *dnsEdit) error {
 	if before, ok := edit.configMap.Data[edit.key]; ok {
 		data[edit.key] = before
 	}
+
 	patch, err := json.Marshal(map[string]any{"data": data})
 	if err == nil {
 		_, err = i.home.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).Patch(ctx, edit.configMap.Name,
@@ -218,6 +234,7 @@ func (i *installRun) restartDNS(ctx context.Context) error {
 func (i *installRun) waitForDNSRollout(ctx context.Context, before *appsv1.Deployment) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	for {
 		latest, err := i.home.Kube.AppsV1().Deployments(before.Namespace).Get(ctx, before.Name, metav1.GetOptions{})
 		if err == nil && latest.Generation > before.Generation && isRolloutComplete(latest) {

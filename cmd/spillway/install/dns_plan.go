@@ -65,10 +65,12 @@ func (c coreDNS) plan(agentAddress string) (*dnsEdit, error) {
 	case !importsCustom && c.config.Labels["addonmanager.kubernetes.io/mode"] == "Reconcile":
 		return nil, fmt.Errorf("the add-on manager restores the ConfigMap %s", dnsName)
 	}
+
 	server := servers[main]
 	// A restart proves the configuration, but may stop a single replica before its successor runs. Unknown imports need
 	// the proof.
 	replicas := c.deployment.Spec.Replicas
+
 	restart := (replicas != nil && *replicas > 1) || !server.block.has("reload") || importsOther
 	// The limit bounds the memory that queries take while no agent answers.
 	block := clustersetBlock(server, "forward . "+agentAddress, "max_concurrent 1000")
@@ -80,6 +82,7 @@ func (c coreDNS) plan(agentAddress string) (*dnsEdit, error) {
 		block = clustersetBlock(server, "kubernetes "+clusterset.Domain, "multicluster "+clusterset.Domain,
 			"labels "+v1alpha1.LabelExchange)
 	}
+
 	return &dnsEdit{c.config, corefileKey, strings.TrimRight(corefile, "\r\n") + "\n" + block, restart}, nil
 }
 
@@ -131,11 +134,13 @@ func nodeLocalBlock(corefile string) (block string, missing bool) {
 	if mentionsClusterset(corefile) {
 		return "", false
 	}
+
 	servers := map[string]directive{}
 	for _, server := range parseCorefile(corefile) {
 		zone, _ := server.address()
 		servers[zone] = server
 	}
+
 	reverse := servers["in-addr.arpa"]
 	toCluster := reverse.block.get("forward")
 	byDefault := servers["."].block.get("forward")

@@ -81,6 +81,7 @@ func TestCoreDNSPlan(t *testing.T) {
 			if row.change != nil {
 				row.change(c)
 			}
+
 			got := "no edit"
 			if edit, err := c.plan(v1alpha1.SetNameserver4); err != nil {
 				got = err.Error()
@@ -92,6 +93,7 @@ func TestCoreDNSPlan(t *testing.T) {
 					t.Errorf("existing blocks kept: %t; second plan: %+v, %v", kept, again, err)
 				}
 			}
+
 			if !strings.HasPrefix(got, row.want) {
 				t.Errorf("got %s\nwant %s", got, row.want)
 			}

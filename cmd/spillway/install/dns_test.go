@@ -49,10 +49,12 @@ func TestConfigureDNS_WritesCustomConfigMap(t *testing.T) {
 				objects = append(objects, dns.custom)
 				want.Data["log.override"] = "log"
 			}
+
 			i, _ := newDNSRun(objects...)
 			if err := i.configureDNS(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			expectConfigMaps(t, i, dns.config, want)
 			if got := ClustersetConfigMaps(t.Context(), i.home); !slices.Equal(got, []string{customDNSName}) {
 				t.Errorf("ClustersetConfigMaps() = %q", got)
@@ -85,6 +87,7 @@ func TestConfigureDNS_WarnsOfNodeLocalDNS(t *testing.T) {
 			if err := i.configureDNS(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			for _, want := range []string{"pods cannot resolve", "edit configmap " + name, "bind 169.254.20.10 10.96.0.10"} {
 				if !strings.Contains(out.String(), want) {
 					t.Errorf("output lacks %q:\n%s", want, out)

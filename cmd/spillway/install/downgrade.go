@@ -29,6 +29,7 @@ func checkAccessSupported(ctx context.Context, c *cluster.Cluster, manifest stri
 	if old, err := predatesInvitations(manifest); err != nil || !old {
 		return err
 	}
+
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -36,6 +37,7 @@ func checkAccessSupported(ctx context.Context, c *cluster.Cluster, manifest stri
 	if err != nil {
 		return cluster.WrapError(c, "list Peerings", err)
 	}
+
 	var obstacles []string
 	for _, p := range cluster.Pointers(list.Items) {
 		unpeer := c.Ref().Spillway("unpeer", p.Name)
@@ -46,10 +48,12 @@ func checkAccessSupported(ctx context.Context, c *cluster.Cluster, manifest stri
 			obstacles = append(obstacles, fmt.Sprintf("%s is revoked, and that version ignores it. Restore its access with %s, or delete it "+
 				"and its data with %s", p.Name, c.Ref().Spillway("revoke", p.Name, "--undo"), unpeer))
 		}
+
 		if t := p.Status.Tenant; t != nil && t.RenewalSecretName != v1alpha1.RenewalSecret {
 			warn("Warning: the target version can make the first credential of tenant %s valid again. To invalidate it afterwards, "+
 				"run `%s`, and then `spillway peer`.", p.Name, c.Ref().Kubectl("-n", t.Namespace, "delete serviceaccount renewal"))
 		}
+
 		obstacle, err := credentialObstacle(ctx, c, p)
 		if err != nil {
 			return err
@@ -58,9 +62,11 @@ func checkAccessSupported(ctx context.Context, c *cluster.Cluster, manifest stri
 			obstacles = append(obstacles, obstacle)
 		}
 	}
+
 	if len(obstacles) == 0 {
 		return nil
 	}
+
 	return console.Problemf("Fix these Peerings, and run the command again.",
 		"the target version does not support invitations, rotation or revocation:%s", console.BulletList(obstacles))
 }
@@ -74,16 +80,19 @@ func credentialObstacle(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Pee
 	if current == nil || current.Name == "" || current.Name == v1alpha1.RenewalSecret {
 		return "", nil
 	}
+
 	from := v1alpha1.CredentialSecretPrefix + p.Name
 	to := p.Spec.API.SecretName
 	received, err := readToken(ctx, c, from)
 	if err != nil || len(received) == 0 {
 		return "", err
 	}
+
 	given, err := readToken(ctx, c, to)
 	if err != nil || bytes.Equal(given, received) {
 		return "", err
 	}
+
 	kubectl := c.Ref().Kubectl("-n", v1alpha1.SystemNamespace)
 	return fmt.Sprintf("the credential for %s is in Secret %s, and that version reads only Secret %s. Run `spillway peer` again, or copy it: "+
 		`%[4]s get secret %[2]s -o go-template='{"data":{"token":"{{.data.token}}"}}' | %[4]s patch secret %[3]s --patch-file /dev/stdin`,
@@ -113,6 +122,7 @@ func predatesInvitations(manifest string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	name := v1alpha1.PeeringResource.GroupResource().String()
 	var crd struct {
 		Spec struct {
@@ -123,9 +133,11 @@ func predatesInvitations(manifest string) (bool, error) {
 			} `json:"versions"`
 		} `json:"spec"`
 	}
+
 	if err := yaml.Unmarshal([]byte(objects["CustomResourceDefinition "+name]), &crd); err != nil {
 		return false, fmt.Errorf("read CustomResourceDefinition %s of the chart: %w", name, err)
 	}
+
 	for _, version := range crd.Spec.Versions {
 		if _, ok := version.Schema.Root.Properties["spec"].Properties["share"].Properties["revoked"]; ok {
 			return false, nil

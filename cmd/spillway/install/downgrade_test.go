@@ -13,6 +13,7 @@ func TestCheckAccessSupported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	current := string(data)
 	older := strings.ReplaceAll(current, " revoked:\n", " other:\n")
 	type fields = map[string]any
@@ -40,12 +41,14 @@ func TestCheckAccessSupported(t *testing.T) {
 				clusters.Home.Put("/api/v1/namespaces/spillway-system/secrets/"+secret,
 					clustertest.Stored("spillway-system", secret, nil, fields{"data": fields{"token": token}}))
 			}
+
 			home := clusters.Open(t, "home")
 			for _, manifest := range []string{current, ""} { // the second has no CRDs
 				if err := checkAccessSupported(t.Context(), home, manifest, t.Logf); err != nil {
 					t.Errorf("unexpected error: %v", err)
 				}
 			}
+
 			err := checkAccessSupported(t.Context(), home, older, t.Logf)
 			if (err == nil) != (row.wantFromOlderCRDs == "") || (err != nil && !strings.Contains(err.Error(), row.wantFromOlderCRDs)) {
 				t.Errorf("got %v, want %q", err, row.wantFromOlderCRDs)

@@ -39,16 +39,19 @@ func (i *installRun) chooseGateways() ([]string, error) {
 	if i.options.noTunnel || i.options.command == "upgrade" {
 		return nil, nil
 	}
+
 	network, _ := i.values["network"].(map[string]any)
 	given, _ := network["gatewayNodeSelector"].(map[string]any)
 	nodes := i.state.nodes
 	if len(i.options.gatewayNodes) == 0 {
 		nodes = slices.DeleteFunc(slices.Clone(nodes), func(n corev1.Node) bool { return !cluster.IsGateway(&n) && !isInGroup(&n, given) })
 	}
+
 	gateways, err := pickGateways(nodes, i.options.gatewayNodes)
 	if err != nil || len(gateways) == 0 || len(given) > 0 {
 		return gateways, err
 	}
+
 	key, value := commonGroup(nodes, gateways)
 	if key == "" && len(i.options.gatewayNodes) == 0 {
 		key = corev1.LabelOSStable
@@ -58,6 +61,7 @@ func (i *installRun) chooseGateways() ([]string, error) {
 		i.steps.Note("These gateways are not replaced when their nodes are. To change that, set network.gatewayNodeSelector to the labels of a node group.")
 		return gateways, nil
 	}
+
 	i.values = MergeValues(i.values, map[string]any{"network": map[string]any{"gatewayNodeSelector": map[string]any{key: value}}})
 	i.steps.Note("Spillway keeps its gateways among the nodes with %s=%s, so each of them may get the tunnel's keys (network.gatewayNodeSelector).", key, value)
 	return gateways, nil
@@ -81,6 +85,7 @@ func commonGroup(nodes []corev1.Node, names []string) (key, value string) {
 			groups[[2]string{key, value}] = true
 		}
 	}
+
 	if len(groups) != 1 {
 		return "", ""
 	}
@@ -97,10 +102,12 @@ func pickGateways(nodes []corev1.Node, requested []string) ([]string, error) {
 	if slices.ContainsFunc(nodes, func(n corev1.Node) bool { return cluster.IsGateway(&n) }) {
 		return nil, nil
 	}
+
 	type group struct {
 		rank  int
 		label string
 	}
+
 	groups := map[group][]string{}
 	for i := range nodes {
 		node := &nodes[i]
@@ -114,12 +121,15 @@ func pickGateways(nodes []corev1.Node, requested []string) ([]string, error) {
 		case nodegroups.IsTemporary(node):
 			g.rank = 1
 		}
+
 		names := slices.Sorted(slices.Values(append(groups[g], node.Name)))
 		groups[g] = names[:min(len(names), defaultGatewayCount)]
 	}
+
 	if len(groups) == 0 {
 		return nil, nil
 	}
+
 	return groups[slices.MinFunc(slices.Collect(maps.Keys(groups)), func(a, b group) int {
 		return cmp.Or(a.rank-b.rank, len(groups[b])-len(groups[a]), slices.Compare(groups[a], groups[b]))
 	})], nil
@@ -134,6 +144,7 @@ func namedGateways(nodes []corev1.Node, requested []string) ([]string, error) {
 			known = append(known, nodes[i].Name)
 		}
 	}
+
 	slices.Sort(known)
 	for _, name := range requested {
 		node := byName[name]
@@ -148,6 +159,7 @@ func namedGateways(nodes []corev1.Node, requested []string) ([]string, error) {
 			toLabel = append(toLabel, name)
 		}
 	}
+
 	return toLabel, nil
 }
 
@@ -163,6 +175,7 @@ func ineligibleReason(node *corev1.Node) string {
 	case !cluster.IsNodeReady(node):
 		return reasonNotReady
 	}
+
 	return ""
 }
 
@@ -176,6 +189,7 @@ func (i *installRun) labelGateways(ctx context.Context) error {
 	if len(i.gateways) == 0 {
 		return nil
 	}
+
 	return i.steps.Run("the tunnel has gateways", func() (string, error) {
 		for _, name := range i.gateways {
 			if err := LabelNode(ctx, i.home, name, GatewayInstalled); err != nil {

@@ -133,6 +133,7 @@ func loadChart(path string) (*chart.Chart, error) {
 		}
 		return loaded, nil
 	}
+
 	return charts.Load()
 }
 
@@ -158,6 +159,7 @@ func (h *Helm) install(ctx context.Context, ch *chart.Chart, values map[string]a
 	if dryRun {
 		i.DryRunOption = "server"
 	}
+
 	r, err := i.RunWithContext(ctx, ch, values)
 	return r, h.WrapError("install the chart", err)
 }
@@ -175,6 +177,7 @@ func (h *Helm) Upgrade(ctx context.Context, ch *chart.Chart, values map[string]a
 	if dryRun {
 		u.DryRunOption = "server"
 	}
+
 	r, err := u.RunWithContext(ctx, ReleaseName, ch, values)
 	return r, h.WrapError("upgrade the release", err)
 }
@@ -211,11 +214,13 @@ func (h *Helm) missingObjects(manifest string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var names []string
 	err = found.Visit(func(info *resource.Info, err error) error {
 		if err != nil {
 			return err
 		}
+
 		switch err := info.Get(); {
 		case apierrors.IsNotFound(err):
 			names = append(names, ObjectName(info))

@@ -183,6 +183,7 @@ func (i *installRun) result() installResult {
 func (i *installRun) run(parent context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(parent, i.options.timeout)
 	defer cancel()
+
 	if err := i.open(); err != nil {
 		return err
 	}
@@ -196,9 +197,11 @@ func (i *installRun) run(parent context.Context) (err error) {
 	if err := i.resolveValues(); err != nil {
 		return err
 	}
+
 	if err := i.checkVersion(); err != nil {
 		return err
 	}
+
 	i.reportMistypedNamespaces(ctx)
 	if err := i.preflight(ctx); err != nil {
 		return err
@@ -209,10 +212,12 @@ func (i *installRun) run(parent context.Context) (err error) {
 	if i.options.dryRun {
 		return i.printPlan(ctx)
 	}
+
 	i.reportObsoleteCopies(ctx)
 	if i.current == nil || i.current.Chart.Metadata.Version == i.chart.Metadata.Version {
 		return i.apply(ctx)
 	}
+
 	return i.ifConfirmed(parent, fmt.Sprintf("Change Spillway in %s at %s from version %s to version %s?",
 		i.home.Title(), i.home.Server, i.current.Chart.Metadata.Version, i.chart.Metadata.Version), i.apply)
 }
@@ -234,10 +239,12 @@ func (i *installRun) reportMistypedNamespaces(ctx context.Context) {
 	if i.current == nil {
 		return
 	}
+
 	namespaces, err := peerings.ListMetadata(ctx, i.home, residency.Namespace, "")
 	if err != nil {
 		i.steps.Note("cannot check the label %s of namespaces: %s", v1alpha1.LabelOffload, cluster.StatusMessage(err))
 	}
+
 	for _, ns := range namespaces {
 		if residency.IsMistyped(&ns) {
 			i.mistyped = append(i.mistyped, ns.Name)
@@ -259,6 +266,7 @@ func (i *installRun) open() (err error) {
 	if i.chart, err = loadChart(i.options.chart); err != nil {
 		return err
 	}
+
 	i.values, err = i.options.values.read()
 	return err
 }
@@ -296,10 +304,12 @@ func (i *installRun) apply(ctx context.Context) error {
 	if err := i.labelGateways(ctx); err != nil {
 		return err
 	}
+
 	if i.current != nil {
 		if err := i.helm.Unlock(i.current, i.options.force); err != nil {
 			return err
 		}
+
 		next, err := i.dryRunRelease(ctx)
 		if err == nil {
 			err = i.checkTarget(ctx, next.Manifest)
@@ -308,6 +318,7 @@ func (i *installRun) apply(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := i.steps.Run("the chart is installed", func() (string, error) { return i.applyRelease(ctx) }); err != nil {
 		return i.withRollbackHint(err)
 	}
@@ -319,6 +330,7 @@ func (i *installRun) apply(ctx context.Context) error {
 	if err := i.configureDNS(ctx); err != nil {
 		return err
 	}
+
 	i.printSummary()
 	return nil
 }
@@ -333,12 +345,15 @@ func (i *installRun) applyRelease(ctx context.Context) (string, error) {
 		i.revision = i.current.Version
 		return fmt.Sprintf("%s, unchanged", i.current.Chart.Metadata.Version), nil
 	}
+
 	i.steps.Changed = true
 	if err := i.helm.Unlock(i.current, i.options.force); err != nil {
 		return "", err
 	}
+
 	i.helm.setProgressFunc(func(count int) { i.steps.Progress("the chart: %s so far", console.Plural(count, "object")) })
 	defer i.helm.setProgressFunc(nil)
+
 	var applied *release.Release
 	if i.wasEverDeployed() {
 		applied, err = i.helm.Upgrade(ctx, i.chart, i.values, false)
@@ -348,6 +363,7 @@ func (i *installRun) applyRelease(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	i.revision = applied.Version
 	return fmt.Sprintf("%s, revision %d", applied.Chart.Metadata.Version, applied.Version), nil
 }
@@ -358,6 +374,7 @@ func (i *installRun) isUpToDate(ctx context.Context) (bool, error) {
 	if i.current == nil || i.current.Info.Status != release.StatusDeployed {
 		return false, nil
 	}
+
 	next, err := i.helm.Upgrade(ctx, i.chart, i.values, true)
 	if err != nil {
 		return false, err
@@ -366,6 +383,7 @@ func (i *installRun) isUpToDate(ctx context.Context) (bool, error) {
 		!equalValues(next.Config, i.current.Config) {
 		return false, nil
 	}
+
 	missing, err := i.helm.missingObjects(i.current.Manifest)
 	return len(missing) == 0, err
 }
@@ -391,6 +409,7 @@ func (i *installRun) printSummary() {
 		i.steps.Headline("Spillway %s is already installed: nothing to do.", i.chart.Metadata.Version)
 		return
 	}
+
 	text := fmt.Sprintf("%s in %s.", verb, console.ShortDuration(i.steps.Elapsed()))
 	if i.options.noWait {
 		text += " The command did not wait for its pods."

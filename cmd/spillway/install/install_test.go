@@ -49,6 +49,7 @@ func TestChooseGateways_Group(t *testing.T) {
 			if row.given != nil {
 				run.values["network"] = map[string]any{"gatewayNodeSelector": row.given}
 			}
+
 			gateways, err := run.chooseGateways()
 			if got := fmt.Sprint(gateways, run.values["network"].(map[string]any)["gatewayNodeSelector"]); err != nil || got != row.want {
 				t.Errorf("%s: %s, %v; want %s", name, got, err, row.want)
@@ -133,6 +134,7 @@ func TestCheckValues(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, row := range map[string]struct {
 		values map[string]any
 		want   []string
@@ -180,10 +182,12 @@ func TestPlanObjects(t *testing.T) {
 	}
 	current := doc("Service", "a", "spec: 1\n") + doc("Service", "b", "") + doc("Role", "c", "")
 	next := doc("Service", "a", "spec: 2\n") + doc("Role", "c", "") + doc("Role", "d", "  namespace: x\n")
+
 	got, err := planObjects(current, next)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []plannedObject{{"Role c", actionKeep}, {"Role x/d", actionCreate}, {"Service a", actionChange}, {"Service b", actionDelete}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
@@ -238,6 +242,7 @@ func TestPickRevision(t *testing.T) {
 		return &release.Release{Version: version, Info: &release.Info{Status: status}, Chart: &chart.Chart{}, Config: values}
 	}
 	cleaning := map[string]any{"node": map[string]any{"clean": true}}
+
 	history := []*release.Release{at(1, release.StatusSuperseded, nil), at(2, release.StatusSuperseded, nil),
 		at(3, release.StatusFailed, nil),
 		at(4, release.StatusSuperseded, cleaning), at(5, release.StatusDeployed, nil)}

@@ -40,14 +40,17 @@ func (i *installRun) ensureNamespace(ctx context.Context) (string, error) {
 		return "", console.Problemf("Wait until it is gone, then run the same command again.",
 			"the namespace %s is being deleted", existing.Name)
 	}
+
 	patch := namespacePatch(existing)
 	if patch == nil {
 		return console.Unchanged, nil
 	}
+
 	data, err := json.Marshal(patch)
 	if err != nil {
 		return "", fmt.Errorf("encode namespace %s: %w", existing.Name, err)
 	}
+
 	i.steps.Changed = true
 	_, err = namespaces.Patch(ctx, existing.Name, types.MergePatchType, data, metav1.PatchOptions{FieldManager: ManagerInstall})
 	return console.Updated, cluster.WrapError(i.home, "label namespace "+existing.Name, err)
@@ -74,6 +77,7 @@ func namespacePatch(existing *corev1.Namespace) map[string]any {
 	if len(metadata) == 0 {
 		return nil
 	}
+
 	return map[string]any{"metadata": metadata}
 }
 

@@ -37,10 +37,12 @@ func planObjects(current, next string) ([]plannedObject, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	after, err := splitManifest(next)
 	if err != nil {
 		return nil, err
 	}
+
 	var plan []plannedObject
 	for name, text := range after {
 		operation := actionCreate
@@ -51,11 +53,13 @@ func planObjects(current, next string) ([]plannedObject, error) {
 		}
 		plan = append(plan, plannedObject{name, operation})
 	}
+
 	for name := range before {
 		if _, kept := after[name]; !kept {
 			plan = append(plan, plannedObject{name, actionDelete})
 		}
 	}
+
 	slices.SortFunc(plan, func(a, b plannedObject) int { return strings.Compare(a.Object, b.Object) })
 	return plan, nil
 }
@@ -71,9 +75,11 @@ func splitManifest(manifest string) (map[string]string, error) {
 				Namespace string `json:"namespace"`
 			} `json:"metadata"`
 		}
+
 		if err := yaml.Unmarshal([]byte(text), &head); err != nil {
 			return nil, fmt.Errorf("read an object of the manifest: %w", err)
 		}
+
 		name := head.Metadata.Name
 		if head.Metadata.Namespace != "" {
 			name = head.Metadata.Namespace + "/" + name
@@ -82,6 +88,7 @@ func splitManifest(manifest string) (map[string]string, error) {
 			objects[head.Kind+" "+name] = strings.TrimSpace(text)
 		}
 	}
+
 	return objects, nil
 }
 
@@ -91,14 +98,17 @@ func (i *installRun) printPlan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	current := ""
 	if i.current != nil {
 		current = i.current.Manifest
 	}
+
 	namespace, err := namespaceManifest()
 	if err != nil {
 		return err
 	}
+
 	i.manifest = namespace + next.Manifest
 	if i.planned, err = planObjects(current, next.Manifest); err != nil {
 		return err
@@ -106,9 +116,11 @@ func (i *installRun) printPlan(ctx context.Context) error {
 	if len(i.gateways) > 0 {
 		i.steps.Note("gateways of the tunnel: %s", strings.Join(i.gateways, ", "))
 	}
+
 	for _, object := range i.planned {
 		i.steps.Note("%-6s %s", object.Action, object.Object)
 	}
+
 	i.reportObsoleteCopies(ctx)
 	i.steps.Headline("This was a dry run: nothing was changed.")
 	return nil
@@ -141,6 +153,7 @@ func (i *installRun) checkVersion() error {
 		}
 		return nil
 	}
+
 	if i.options.force {
 		return nil
 	}
@@ -155,6 +168,7 @@ func checkUpgradePath(ref cluster.KubeconfigRef, from, to string) error {
 		return console.Problemf("Repeat the command with --force if you know that they are compatible.",
 			"versions %q and %q cannot be compared", from, to)
 	}
+
 	switch {
 	case target.LessThan(old):
 		return console.Problemf("Use a newer spillway CLI, or roll back with: "+ref.Spillway("rollback")+
@@ -165,6 +179,7 @@ func checkUpgradePath(ref cluster.KubeconfigRef, from, to string) error {
 			old.Major(), old.Minor()+1),
 			"from %s to %s is more than one minor version", from, to)
 	}
+
 	return nil
 }
 

@@ -62,10 +62,12 @@ func runChecks(f clusterState) []console.Finding {
 	if f.withAgents {
 		checks = append(checks, checkKernels, checkCapacity, checkPodNetwork, checkCIDRs, checkPorts)
 	}
+
 	var findings []console.Finding
 	for _, check := range checks {
 		findings = append(findings, check(f))
 	}
+
 	for _, message := range f.skipped {
 		findings = append(findings, console.Warn("view", "Use a user with that permission, or check it manually.", "%s", message))
 	}
@@ -109,6 +111,7 @@ func checkKubernetesVersion(f clusterState) console.Finding {
 			"Kubernetes %s is newer than this Spillway was tested with (1.%d to 1.%d)",
 			f.version, minMinorVersion, maxTestedMinorVersion)
 	}
+
 	return console.Pass(check, "%s", f.version)
 }
 
@@ -136,6 +139,7 @@ func checkRelease(f clusterState) console.Finding {
 	case f.releaseStatus != "deployed":
 		return console.Warn(check, "The next revision replaces it.", "revision %d of the release is %s", f.revision, f.releaseStatus)
 	}
+
 	return console.Pass(check, "version %s, revision %d", f.chartVersion, f.revision)
 }
 
@@ -159,6 +163,7 @@ func checkNamespaces(f clusterState) console.Finding {
 				"the namespace %s admits pods of level %s", name, level)
 		}
 	}
+
 	return console.Pass(check, "%s (Pod Security %s), %s (privileged)", v1alpha1.SystemNamespace, levelRestricted, cluster.NodeNamespace)
 }
 
@@ -178,6 +183,7 @@ func checkNodes(f clusterState) console.Finding {
 			notReady = append(notReady, node.Name)
 		}
 	}
+
 	switch {
 	case len(ready) == 0:
 		return console.Warn(check, "The installation continues, but Spillway's pods cannot start until one is.",
@@ -192,5 +198,6 @@ func checkNodes(f clusterState) console.Finding {
 	case len(ready) == 1:
 		return console.Warn(check, "Both replicas of the controller run on it: if it fails, there is no failover.", "one node is Ready")
 	}
+
 	return console.Pass(check, "%d Linux nodes are Ready", len(ready))
 }

@@ -32,6 +32,7 @@ func agentRequests(all ...map[string]any) corev1.ResourceList {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -49,6 +50,7 @@ func signerOf(all ...map[string]any) (signer string) {
 			return ""
 		}
 	}
+
 	return signer
 }
 
@@ -62,6 +64,7 @@ func (g *collector) readPods(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		for i := range list.Items {
 			pod := &list.Items[i]
 			g.finder.SetPod(pod.UID, pod)
@@ -70,16 +73,19 @@ func (g *collector) readPods(ctx context.Context) error {
 					podIPs[pod.Spec.NodeName] = append(podIPs[pod.Spec.NodeName], addr)
 				}
 			}
+
 			if used[pod.Spec.NodeName] == nil {
 				used[pod.Spec.NodeName] = corev1.ResourceList{}
 			}
 			addPodRequests(used[pod.Spec.NodeName], podresource.PodRequests(pod, podresource.PodResourcesOptions{}))
 		}
+
 		options.Continue = list.Continue
 		if options.Continue == "" {
 			break
 		}
 	}
+
 	g.update(func(f *clusterState) {
 		f.requested = used
 		f.podIPs = podIPs
@@ -106,15 +112,18 @@ func checkCapacity(f clusterState) console.Finding {
 	if f.releaseStatus != "" {
 		return console.Pass(check, "the agents are already installed")
 	}
+
 	var full []string
 	for _, node := range cluster.RealNodes(f.nodes) {
 		if !podFits(node.Status.Allocatable, f.requested[node.Name], f.agentRequests) {
 			full = append(full, node.Name)
 		}
 	}
+
 	if len(full) == 0 {
 		return console.Pass(check, "every node has capacity for an agent")
 	}
+
 	cpu := f.agentRequests[corev1.ResourceCPU]
 	memory := f.agentRequests[corev1.ResourceMemory]
 	return console.Warn(check, "Agents do not preempt pods, and without an agent a node's pods cannot reach peers. Free some capacity, or lower the agents' requests "+
@@ -143,5 +152,6 @@ func podFits(allocatable, used, pod corev1.ResourceList) bool {
 			return false
 		}
 	}
+
 	return true
 }

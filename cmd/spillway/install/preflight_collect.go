@@ -28,10 +28,12 @@ func (i *installRun) preflight(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	i.state = f
 	if i.options.skipPreflight {
 		return nil
 	}
+
 	i.findings = runChecks(f)
 	var problems []string
 	for _, finding := range i.findings {
@@ -46,10 +48,12 @@ func (i *installRun) preflight(ctx context.Context) error {
 			problems = append(problems, finding.String())
 		}
 	}
+
 	i.steps.Note("This does not check whether the nodes can pull the image.")
 	if len(problems) == 0 {
 		return nil
 	}
+
 	return console.Problemf("Correct this, or repeat the command with --skip-preflight.",
 		"%s failed the preflight checks:\n  - %s", i.home.Title(),
 		strings.Join(problems, "\n  - "))
@@ -60,6 +64,7 @@ func (i *installRun) preflight(ctx context.Context) error {
 func (i *installRun) collectState(ctx context.Context) (clusterState, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
+
 	g := &collector{cluster: i.home, finder: podnet.NewFinder(func() {}),
 		state: clusterState{withAgents: !i.options.noTunnel && agentsEnabled(i.values), ports: agentPorts(i.values, i.current),
 			agentRequests: agentRequests(i.chart.Values, i.values),
@@ -71,6 +76,7 @@ func (i *installRun) collectState(ctx context.Context) (clusterState, error) {
 		g.state.revision = i.current.Version
 		g.state.chartVersion = i.current.Chart.Metadata.Version
 	}
+
 	reads := map[string]func(context.Context) error{
 		"read the version": g.readVersion, "check your permissions": g.readPermissions, "list nodes": g.readNodes,
 		"list DaemonSets": g.readDaemonSets,
@@ -78,16 +84,19 @@ func (i *installRun) collectState(ctx context.Context) (clusterState, error) {
 		"look for leftovers":      g.readLeftovers,
 		"look for other releases": g.readOtherReleases, "list pods": g.readPods,
 	}
+
 	var group sync.WaitGroup
 	for operation, read := range reads {
 		group.Go(func() { g.recordError(operation, read(ctx)) })
 	}
+
 	group.Wait()
 	g.recordError("read the settings of the pod network", g.readNetwork(ctx))
 	g.state.applyValues(i.values)
 	if i.current != nil {
 		g.state.releasePodCIDRs = configuredCIDRs(i.current.Config, "podRanges")
 	}
+
 	slices.Sort(g.state.skipped)
 	return g.state, g.err
 }
@@ -100,6 +109,7 @@ func (f *clusterState) applyValues(values map[string]any) {
 		}
 		return fallback
 	}
+
 	f.configuredPodCIDRs = configuredCIDRs(values, "podRanges")
 	pools := []netip.Prefix{netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("240.0.0.0/4")}
 	f.podCIDRs = cidrs("podRanges", f.podCIDRs)
@@ -161,12 +171,14 @@ func (g *collector) readVersion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var info struct {
 		GitVersion string `json:"gitVersion"`
 	}
 	if err := json.Unmarshal(data, &info); err != nil {
 		return fmt.Errorf("decode the version: %w", err)
 	}
+
 	g.update(func(f *clusterState) { f.version = info.GitVersion })
 	return nil
 }
@@ -191,9 +203,11 @@ func chartPermissions() []cluster.Permission {
 		{Group: "policy", Resource: "poddisruptionbudgets", Namespace: v1alpha1.SystemNamespace},
 		{Group: "apps", Resource: "daemonsets", Namespace: cluster.NodeNamespace},
 	}
+
 	for i := range permissions {
 		permissions[i].Verb = "create"
 	}
+
 	// The API server accepts an admission policy with Peerings as its parameters only from a user who may read them.
 	permissions = append(permissions, cluster.PeeringPermissions("get", "list")...)
 	return append(permissions, cluster.Permission{Verb: "escalate", Group: "rbac.authorization.k8s.io", Resource: "clusterroles"},
@@ -210,6 +224,7 @@ func (g *collector) readPermissions(ctx context.Context) error {
 	for i, r := range required {
 		group.Go(func() { missing[i], errs[i] = cluster.IsDenied(ctx, g.cluster, r) })
 	}
+
 	group.Wait()
 	var names []string
 	for i, r := range required {
@@ -220,6 +235,7 @@ func (g *collector) readPermissions(ctx context.Context) error {
 			names = append(names, r.String())
 		}
 	}
+
 	g.update(func(f *clusterState) { f.missingPermissions = names })
 	return nil
 }
@@ -229,6 +245,7 @@ func (g *collector) readNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	g.update(func(f *clusterState) {
 		f.nodes = list.Items
 		for _, node := range cluster.RealNodes(list.Items) {
@@ -256,6 +273,7 @@ func (g *collector) readDaemonSets(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var ports []usedPort
 	for i := range list.Items {
 		set := &list.Items[i]
@@ -265,6 +283,7 @@ func (g *collector) readDaemonSets(ctx context.Context) error {
 		owner := fmt.Sprintf("DaemonSet %s/%s", set.Namespace, set.Name)
 		ports = append(ports, hostPortsOf(&set.Spec.Template.Spec, owner, g.state.ports)...)
 	}
+
 	g.update(func(f *clusterState) {
 		f.cniDaemonSets = podnetwork.Scheduled(list.Items)
 		f.hostPorts = ports
@@ -286,6 +305,7 @@ func hostPortsOf(pod *corev1.PodSpec, owner string, needed map[int32]string) []u
 			}
 		}
 	}
+
 	return ports
 }
 
@@ -295,6 +315,7 @@ func (g *collector) readServices(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var ports []usedPort
 	for i := range list.Items {
 		service := &list.Items[i]
@@ -304,6 +325,7 @@ func (g *collector) readServices(ctx context.Context) error {
 			}
 		}
 	}
+
 	g.update(func(f *clusterState) { f.nodePorts = ports })
 	return nil
 }
@@ -316,6 +338,7 @@ func (g *collector) readServiceCIDRs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	g.update(func(f *clusterState) {
 		for i := range list.Items {
 			for _, text := range list.Items[i].Spec.CIDRs {
@@ -339,6 +362,7 @@ func (g *collector) readNamespaces(ctx context.Context) error {
 		}
 		g.update(func(f *clusterState) { f.namespaces[name] = *namespace })
 	}
+
 	return nil
 }
 
@@ -361,6 +385,7 @@ func (g *collector) readLeftovers(ctx context.Context) error {
 		}
 		g.update(func(f *clusterState) { f.leftovers = append(f.leftovers, known.name) })
 	}
+
 	return nil
 }
 
@@ -371,6 +396,7 @@ func (g *collector) readOtherReleases(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for i := range list.Items {
 		owner := list.Items[i].Annotations
 		release := owner["meta.helm.sh/release-namespace"] + "/" + owner["meta.helm.sh/release-name"]

@@ -46,6 +46,7 @@ func checkKernels(f clusterState) console.Finding {
 			seen[numericPrefix(text)] = true
 		}
 	}
+
 	switch {
 	case len(noWireGuard) > 0:
 		return console.Warn(check,
@@ -58,10 +59,12 @@ func checkKernels(f clusterState) console.Finding {
 	case len(seen) == 0:
 		return console.Warn(check, "Spillway needs Linux "+minKernel+" or newer.", "%s", unknownKernelMessage(len(unknown)))
 	}
+
 	versions := make([]string, 0, len(seen))
 	for v := range seen {
 		versions = append(versions, v)
 	}
+
 	slices.Sort(versions)
 	return console.Pass(check, "Linux %s; agents use user-space WireGuard if the kernel lacks it", strings.Join(versions, ", "))
 }
@@ -103,6 +106,7 @@ func checkCIDRs(f clusterState) console.Finding {
 		return console.Warn(check, "Spillway detects them when the first pods run. Or set them: --set network.podRanges={10.244.0.0/16}",
 			"no pod runs yet, and the nodes report no pod CIDRs")
 	}
+
 	for _, pod := range f.podCIDRs {
 		for _, service := range f.serviceCIDRs {
 			if pod.Overlaps(service) {
@@ -111,9 +115,11 @@ func checkCIDRs(f clusterState) console.Finding {
 			}
 		}
 	}
+
 	if finding, found := checkConfiguredPodCIDRs(check, f); found {
 		return finding
 	}
+
 	for _, own := range slices.Concat(f.podCIDRs, f.serviceCIDRs) {
 		for _, pool := range f.aliasPools {
 			if own.Overlaps(pool) {
@@ -123,6 +129,7 @@ func checkCIDRs(f clusterState) console.Finding {
 			}
 		}
 	}
+
 	if len(f.serviceCIDRs) == 0 {
 		return console.Warn(check,
 			"Spillway reads it from the ServiceCIDR API. If that is unavailable, set network.serviceRanges.",
@@ -138,6 +145,7 @@ func checkConfiguredPodCIDRs(check string, f clusterState) (finding console.Find
 	for _, node := range cluster.RealNodes(f.nodes) {
 		ips = append(ips, f.podIPs[node.Name]...)
 	}
+
 	total := len(ips)
 	outside := slices.DeleteFunc(ips, func(ip netip.Addr) bool {
 		return slices.ContainsFunc(f.configuredPodCIDRs, func(cidr netip.Prefix) bool { return cidr.Contains(ip) })
@@ -145,11 +153,13 @@ func checkConfiguredPodCIDRs(check string, f clusterState) (finding console.Find
 	if len(f.configuredPodCIDRs) == 0 || len(outside) == 0 {
 		return console.Finding{}, false
 	}
+
 	report := console.Warn
 	// An upgrade that keeps the value makes nothing worse.
 	if len(outside) == total && !slices.Equal(f.configuredPodCIDRs, f.releasePodCIDRs) {
 		report = console.Fail
 	}
+
 	return report(check, "Correct the value, or let Spillway detect the pod CIDRs: --set network.podRanges=null",
 		"network.podRanges (%s) contains %d of %d pod IPs: peers may not reach pods such as %s",
 		joinPrefixes(f.configuredPodCIDRs), total-len(outside), total, outside[0]), true
@@ -183,6 +193,7 @@ func agentPorts(values map[string]any, current *release.Release) map[int32]strin
 		vxlanPort: "VXLAN between nodes and gateways",
 		first:     purposeTunnel,
 	}
+
 	if gateways := intValue(values, "network", "gateways", 1); gateways > 1 && gateways <= v1alpha1.MaxSlots {
 		for slot := range gateways {
 			ports[first+slot] = purposeTunnel
@@ -199,10 +210,12 @@ func tunnelPort(values map[string]any, current *release.Release) int32 {
 	if current == nil {
 		return charts.Port
 	}
+
 	match := regexp.MustCompile(`(?m)^ *- --port=([0-9]+)$`).FindStringSubmatch(current.Manifest)
 	if match == nil { // the release has no agents
 		return charts.Port
 	}
+
 	port, err := strconv.ParseInt(match[1], 10, 32)
 	if err != nil {
 		return v1alpha1.TunnelPort
@@ -233,10 +246,12 @@ func checkPorts(f clusterState) console.Finding {
 				fmt.Sprintf("%s uses %d/%s (%s)", port.owner, port.number, cmp.Or(port.protocol, corev1.ProtocolTCP), purpose))
 		}
 	}
+
 	if len(conflicts) > 0 {
 		return console.Fail(check, "Change one of the ports. Spillway's are set by network.port, network.gossipPort and node.httpPort.",
 			"host ports that the agents need are in use: %s", console.JoinMessages(conflicts))
 	}
+
 	var numbers []string
 	for _, number := range slices.Sorted(maps.Keys(f.ports)) {
 		numbers = append(numbers, fmt.Sprint(number))

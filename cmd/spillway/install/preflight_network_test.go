@@ -23,10 +23,12 @@ func TestCheckCIDRs_ConfiguredPodCIDRs(t *testing.T) {
 	pods := []corev1.Pod{pod("a", "10.224.0.4", true), pod("virtual", "10.225.0.9", false),
 		pod("a", "10.244.0.5", false), pod("b", "10.244.1.5", false)}
 	wrong := map[string]any{"network": map[string]any{"podRanges": []any{"10.224.0.0/12"}}}
+
 	chart, err := charts.Load()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, row := range map[string]struct {
 		set     string
 		release map[string]any
@@ -46,16 +48,19 @@ func TestCheckCIDRs_ConfiguredPodCIDRs(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			values = MergeValues(values, row.release)
 			if err := checkValues(chart, values); err != nil {
 				t.Fatal(err)
 			}
+
 			g := &collector{cluster: &cluster.Cluster{Kube: fake.NewClientset(&corev1.PodList{Items: row.pods})},
 				finder: podnet.NewFinder(func() {}), state: healthyState()}
 			g.state.nodes = append(g.state.nodes, clustertest.RealNode("virtual", clustertest.Labelled(v1alpha1.LabelPeer, "west")))
 			if err := g.readPods(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			g.state.applyValues(values)
 			g.state.releasePodCIDRs = configuredCIDRs(row.release, "podRanges")
 			if got := checkCIDRs(g.state); got.Level != row.want {

@@ -168,11 +168,13 @@ func TestRunChecks(t *testing.T) {
 			if found.Level != row.level {
 				t.Fatalf("level %q, want %q: %s", found.Level, row.level, found)
 			}
+
 			for _, part := range row.wantParts {
 				if !strings.Contains(found.String(), part) {
 					t.Errorf("%q does not contain %q", found, part)
 				}
 			}
+
 			if found.Level != console.LevelOK && found.Action == "" {
 				t.Errorf("%q has no action", found)
 			}
@@ -196,6 +198,7 @@ func TestRunChecks_HealthyCluster(t *testing.T) {
 			t.Errorf("%s: %s", f.Check, f)
 		}
 	}
+
 	bare := healthyState()
 	bare.withAgents = false
 	bare.cniDaemonSets = nil
@@ -211,6 +214,7 @@ func TestApplyValues_OverridesDetectedCIDRs(t *testing.T) {
 		joinPrefixes(f.aliasPools); got != "10.1.0.0/16 10.96.0.0/12 198.18.0.0/15" {
 		t.Error(got)
 	}
+
 	ports := agentPorts(map[string]any{"network": map[string]any{"port": int64(4000), "gateways": 2.0},
 		"node": map[string]any{"httpPort": int64(99)}}, nil)
 	for _, number := range []int32{4000, 4001, 99, 7947, 5380} {

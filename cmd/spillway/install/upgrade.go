@@ -105,6 +105,7 @@ func runRollback(ctx context.Context, term console.Terminal, options installOpti
 func (i *installRun) runRollback(parent context.Context, revision int) (err error) {
 	ctx, cancel := context.WithTimeout(parent, i.options.timeout)
 	defer cancel()
+
 	if i.home, err = cluster.Open(i.options.local, "cluster"); err != nil {
 		return err
 	}
@@ -118,17 +119,21 @@ func (i *installRun) runRollback(parent context.Context, revision int) (err erro
 	if i.current, err = i.helm.Last(); err != nil {
 		return err
 	}
+
 	if i.current == nil {
 		return console.Problemf("There is nothing to roll back to.", "there is no release of Spillway in %s", i.home.Title())
 	}
+
 	history, err := i.helm.Config.Releases.History(ReleaseName)
 	if err != nil {
 		return cluster.WrapError(i.home, "read the history of the release", err)
 	}
+
 	target, err := pickRevision(history, i.current.Version, revision)
 	if err != nil {
 		return err
 	}
+
 	i.chart = target.Chart
 	if i.planned, err = planObjects(i.current.Manifest, target.Manifest); err != nil {
 		return err
@@ -141,6 +146,7 @@ func (i *installRun) runRollback(parent context.Context, revision int) (err erro
 			target.Version, target.Chart.Metadata.Version)
 		return nil
 	}
+
 	question := fmt.Sprintf("Roll back Spillway in %s at %s from version %s to version %s, with the values of revision %d?",
 		i.home.Title(), i.home.Server, i.current.Chart.Metadata.Version, target.Chart.Metadata.Version, target.Version)
 	return i.ifConfirmed(parent, question, func(ctx context.Context) error { return i.rollBackTo(ctx, target) })
@@ -152,6 +158,7 @@ func (i *installRun) rollBackTo(ctx context.Context, target *release.Release) er
 		if err := i.helm.Unlock(i.current, i.options.force); err != nil {
 			return "", err
 		}
+
 		r := action.NewRollback(i.helm.Config)
 		r.Version = target.Version
 		r.MaxHistory = maxHistory
@@ -163,9 +170,11 @@ func (i *installRun) rollBackTo(ctx context.Context, target *release.Release) er
 	if err != nil || i.options.noWait {
 		return err
 	}
+
 	if err := i.waitForReady(ctx); err != nil {
 		return err
 	}
+
 	i.steps.Headline("Rolled back to version %s in %s.", target.Chart.Metadata.Version, console.ShortDuration(i.steps.Elapsed()))
 	return nil
 }
@@ -187,6 +196,7 @@ func pickRevision(history []*release.Release, current, requested int) (*release.
 			}
 		}
 	}
+
 	if best != nil {
 		return best, nil
 	}
@@ -211,15 +221,18 @@ func (i *installRun) checkStoredVersions(ctx context.Context, manifest string) e
 	if err != nil {
 		return err
 	}
+
 	for name, text := range objects {
 		crd, isCRD := strings.CutPrefix(name, "CustomResourceDefinition ")
 		if !isCRD {
 			continue
 		}
+
 		stored, err := storedVersions(ctx, i.home, crd)
 		if err != nil {
 			return cluster.WrapError(i.home, "read CustomResourceDefinition "+crd, err)
 		}
+
 		var next crdVersions
 		if err := yaml.Unmarshal([]byte(text), &next); err != nil {
 			return fmt.Errorf("read CustomResourceDefinition %s of the chart: %w", crd, err)
@@ -229,6 +242,7 @@ func (i *installRun) checkStoredVersions(ctx context.Context, manifest string) e
 				"objects of %s are stored as %s, which the target version does not define", crd, strings.Join(missing, ", "))
 		}
 	}
+
 	return nil
 }
 
@@ -256,6 +270,7 @@ func (k crdVersions) missingVersions(stored []string) []string {
 			missing = append(missing, version)
 		}
 	}
+
 	slices.Sort(missing)
 	return missing
 }
@@ -269,6 +284,7 @@ func storedVersions(ctx context.Context, c *cluster.Cluster, crd string) ([]stri
 	if err != nil {
 		return nil, err
 	}
+
 	var existing crdVersions
 	if err := json.Unmarshal(data, &existing); err != nil {
 		return nil, fmt.Errorf("decode CustomResourceDefinition %s: %w", crd, err)

@@ -63,6 +63,7 @@ func checkValues(ch *chart.Chart, values map[string]any) error {
 		return console.Usagef("Correct them in --values or --set; charts/spillway/values.yaml describes each.", "%s:\n  - %s",
 			console.Plural(len(violations), "value")+" rejected by the chart's schema", strings.Join(violations, "\n  - "))
 	}
+
 	return nil
 }
 
@@ -83,6 +84,7 @@ func schemaViolations(text string) []string {
 		}
 		violations = append(violations, valuePath(found[2])+": "+found[3])
 	}
+
 	if len(violations) == 0 {
 		return []string{strings.TrimSpace(text)}
 	}
@@ -94,6 +96,7 @@ func valuePath(pointer string) string {
 	if pointer == "" {
 		return "(top level)"
 	}
+
 	var path strings.Builder
 	for _, part := range strings.Split(strings.TrimPrefix(pointer, "/"), "/") {
 		part = strings.ReplaceAll(strings.ReplaceAll(part, "~1", "/"), "~0", "~")
@@ -106,5 +109,6 @@ func valuePath(pointer string) string {
 			path.WriteString(part)
 		}
 	}
+
 	return path.String()
 }

@@ -57,6 +57,7 @@ func (i *installRun) waitForReady(ctx context.Context) error {
 	if rollout, err := controllerRollout(ctx, i.home); err != nil || rollout == nil {
 		return cluster.WrapError(i.home, "read the Deployment "+cluster.ControllerName, err)
 	}
+
 	return i.steps.Run("a leader is elected", func() (string, error) { return "", i.waitForLeader(ctx) })
 }
 
@@ -69,6 +70,7 @@ func controllerRollout(ctx context.Context, c *cluster.Cluster) (*Rollout, error
 	if err != nil {
 		return nil, err
 	}
+
 	pods, err := c.Kube.CoreV1().Pods(v1alpha1.SystemNamespace).List(ctx,
 		metav1.ListOptions{LabelSelector: componentSelectorPrefix + "controller"})
 	if err != nil {
@@ -86,6 +88,7 @@ func AgentRollout(ctx context.Context, c *cluster.Cluster) (*Rollout, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	pods, err := c.Kube.CoreV1().Pods(cluster.NodeNamespace).List(ctx,
 		metav1.ListOptions{LabelSelector: componentSelectorPrefix + componentAgents})
 	if err != nil {
@@ -123,14 +126,17 @@ func WaitForRollout(ctx context.Context, c *cluster.Cluster, s *console.Steps, g
 		if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
 			return false, err
 		}
+
 		lastErr = err
 		if err != nil {
 			return false, nil // the API server of a new cluster may be briefly unavailable
 		}
+
 		last = status
 		if status == nil || status.isComplete() {
 			return true, nil
 		}
+
 		s.Progress("%s", status)
 		return false, nil
 	})
@@ -146,6 +152,7 @@ func WaitForRollout(ctx context.Context, c *cluster.Cluster, s *console.Steps, g
 	case lastErr != nil:
 		err = lastErr
 	}
+
 	return cluster.WrapError(c, "check whether the pods are ready", err)
 }
 
@@ -156,12 +163,14 @@ func rolloutAdvice(c *cluster.Cluster, r *Rollout) string {
 	if r.component == "agents" {
 		namespace = cluster.NodeNamespace
 	}
+
 	switch {
 	case strings.Contains(reasons, "ImagePull"), strings.Contains(reasons, "ErrImage"):
 		return "Make the image reachable from the nodes, or name another with --set image.repository=… and --set image.tag=…."
 	case strings.Contains(reasons, "Unschedulable"):
 		return "Free capacity on the nodes, or change nodeSelector, tolerations or resources in the values."
 	}
+
 	return fmt.Sprintf("Check their logs and events: %s; %s. To keep waiting, repeat the command.",
 		c.Ref().Kubectl("-n", namespace, "get pods"), c.Ref().Kubectl("-n", namespace, "describe pods"))
 }
@@ -191,6 +200,7 @@ func (i *installRun) waitForLeader(ctx context.Context) error {
 			reason = cluster.StatusMessage(err)
 			return false, nil
 		}
+
 		var alive bool
 		alive, reason = cluster.CheckLease(lease, i.home.Clock.Now())
 		return alive, nil
@@ -199,5 +209,6 @@ func (i *installRun) waitForLeader(ctx context.Context) error {
 		return console.Problemf("Check its log: "+i.home.Ref().ControllerLogs()+".",
 			"timed out waiting for a controller to become the leader: %s", reason)
 	}
+
 	return cluster.WrapError(i.home, "read the controller's Lease", err)
 }

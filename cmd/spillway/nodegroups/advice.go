@@ -25,12 +25,14 @@ func (inv Inventory) checkAutoscalers(provider string, share *v1alpha1.Share) []
 		grow    = "To let it add nodes, run spillway peer with --up-to cpu=N, or for one pool with --pool NAME --pool-up-to NAME:cpu=N,memory=N"
 		ignores = "it adds no node for them, and deletes the nodes on which only they run, without eviction"
 	)
+
 	var fixed []string
 	for _, pool := range share.Pools {
 		if pool.Grows == nil {
 			fixed = append(fixed, pool.Name)
 		}
 	}
+
 	var findings []console.Finding
 	if slices.Contains(inv.Autoscalers, Karpenter) {
 		switch {
@@ -43,6 +45,7 @@ func (inv Inventory) checkAutoscalers(provider string, share *v1alpha1.Share) []
 				"%s runs Karpenter, but no pool grows: only free capacity is offered", provider))
 		}
 	}
+
 	if slices.Contains(inv.Autoscalers, ClusterAutoscaler) {
 		priority, known := inv.priorities[share.PriorityClassName]
 		noticed := (known && priority >= expendablePriority) || share.PriorityClassName == v1alpha1.ScaleUpPriorityClass
@@ -59,6 +62,7 @@ func (inv Inventory) checkAutoscalers(provider string, share *v1alpha1.Share) []
 				provider, strings.Join(fixed, ", "), ignores))
 		}
 	}
+
 	return findings
 }
 
@@ -73,6 +77,7 @@ func (inv Inventory) checkNodes(provider string, share *v1alpha1.Share) []consol
 			findings = append(findings, console.Warn(check, propose,
 				"%s offers %s nodes together, so a pod may get one that cannot run its image", provider, strings.Join(archs, " and ")))
 		}
+
 		if slices.ContainsFunc(inv.NodesOf(share.NodeSelector), func(n corev1.Node) bool {
 			return hasExtended(n.Status.Allocatable) && len(lastingTaints(n.Spec.Taints)) > 0
 		}) {
@@ -80,6 +85,7 @@ func (inv Inventory) checkNodes(provider string, share *v1alpha1.Share) []consol
 				"%s has tainted nodes with GPUs or other devices, which only a pool can offer", provider))
 		}
 	}
+
 	for _, pool := range share.Pools {
 		nodes := inv.Offered(&v1alpha1.Share{NodeSelector: share.NodeSelector, Pools: []v1alpha1.SharedPool{pool}})
 		switch archs := Architectures(nodes); {
@@ -96,6 +102,7 @@ func (inv Inventory) checkNodes(provider string, share *v1alpha1.Share) []consol
 				pool.Name, provider, strings.Join(archs, " and ")))
 		}
 	}
+
 	return findings
 }
 

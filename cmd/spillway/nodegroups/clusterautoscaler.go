@@ -21,6 +21,7 @@ func readStatus(ctx context.Context, c *cluster.Cluster) *corev1.ConfigMap {
 	if status, err := core.ConfigMaps(metav1.NamespaceSystem).Get(ctx, autoscaler.StatusConfigMap, metav1.GetOptions{}); err == nil {
 		return status
 	}
+
 	options := cluster.ByName(autoscaler.StatusConfigMap)
 	options.LabelSelector = "!" + v1alpha1.LabelOrigin // a tenant's copy is about its own cluster
 	list, err := core.ConfigMaps(metav1.NamespaceAll).List(ctx, options)
@@ -39,6 +40,7 @@ func parseMaxSizes(text string) map[string]int64 {
 			Health struct{ MaxSize int64 }
 		}
 	}
+
 	sizes := map[string]int64{}
 	if yaml.Unmarshal([]byte(text), &status) == nil && len(status.NodeGroups) > 0 {
 		for _, g := range status.NodeGroups {
@@ -46,6 +48,7 @@ func parseMaxSizes(text string) map[string]int64 {
 		}
 		return sizes
 	}
+
 	for _, match := range regexp.MustCompile(`(?s)\bName:\s+(\S+).*?maxSize=(\d{1,5})`).FindAllStringSubmatch(text, -1) {
 		sizes[match[1]], _ = strconv.ParseInt(match[2], 10, 64) // at most five digits
 	}

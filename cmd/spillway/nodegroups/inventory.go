@@ -40,6 +40,7 @@ type Inventory struct {
 func Read(ctx context.Context, c *cluster.Cluster, nodes []corev1.Node) Inventory {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	inv := Inventory{Nodes: cluster.RealNodes(nodes), priorities: map[string]int32{}}
 	var group sync.WaitGroup
 	group.Go(func() {
@@ -48,11 +49,13 @@ func Read(ctx context.Context, c *cluster.Cluster, nodes []corev1.Node) Inventor
 			inv.nodePools = list.Items
 		}
 	})
+
 	group.Go(func() {
 		if status := readStatus(ctx, c); status != nil {
 			inv.maxSizes = parseMaxSizes(status.Data["status"])
 		}
 	})
+
 	group.Go(func() {
 		if list, err := c.Kube.SchedulingV1().PriorityClasses().List(ctx, metav1.ListOptions{}); err == nil {
 			for _, class := range list.Items {
@@ -60,11 +63,13 @@ func Read(ctx context.Context, c *cluster.Cluster, nodes []corev1.Node) Inventor
 			}
 		}
 	})
+
 	group.Go(func() {
 		if list, err := c.Kube.AppsV1().DaemonSets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}); err == nil {
 			inv.daemonSets = list.Items
 		}
 	})
+
 	group.Wait()
 	if len(inv.nodePools) > 0 || slices.ContainsFunc(nodes, func(n corev1.Node) bool { return n.Labels[labelNodePool] != "" }) {
 		inv.Autoscalers = append(inv.Autoscalers, Karpenter)

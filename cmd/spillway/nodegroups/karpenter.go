@@ -48,6 +48,7 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 	if !matches(selector, known) || !p.allows(corev1.LabelOSStable, "linux") {
 		return Group{}, false
 	}
+
 	g := Group{weight: p.Spec.Weight, Labels: known}
 	g.Name = p.Name
 	g.Taints = lastingTaints(p.Spec.Template.Spec.Taints)
@@ -59,6 +60,7 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 			break
 		}
 	}
+
 	// With these labels, home's own controllers would take the virtual node for one of their machines.
 	maps.DeleteFunc(g.Labels, func(key, _ string) bool {
 		domain, _, _ := strings.Cut(key, "/")
@@ -66,6 +68,7 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 		ofSpillway := strings.HasSuffix("."+domain, "."+v1alpha1.GroupName)
 		return key == labelNodePool || ofKubernetes || ofSpillway || domain == "eks.amazonaws.com"
 	})
+
 	nodes := inv.NodesOf(g.NodeSelector)
 	machine, sizeKnown := p.machineSize(nodes)
 	size := afterOverhead(machine, inv.daemonRequests(p.sampleNode(g.NodeSelector, nodes)))
@@ -74,10 +77,12 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 	if p.Spec.Replicas != nil {
 		return g, true
 	}
+
 	upTo, limited := p.upTo(machine, size)
 	if upTo == nil {
 		return g, true
 	}
+
 	g.Grows = &v1alpha1.PoolGrowth{UpTo: upTo, NodeSize: Clamp(size, upTo)}
 	if !limited {
 		g.Guessed = append(g.Guessed, "upTo")
@@ -114,11 +119,13 @@ func (p *nodePool) upperBound(suffixes ...string) (bound int64) {
 		if !slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(r.Key, s) }) {
 			continue
 		}
+
 		var largest int64
 		for _, text := range r.Values {
 			n, _ := strconv.ParseInt(text, 10, 32) // 0 if it is no number
 			largest = max(largest, n)
 		}
+
 		switch r.Operator {
 		case corev1.NodeSelectorOpIn, "Lte":
 		case corev1.NodeSelectorOpLt:
@@ -126,10 +133,12 @@ func (p *nodePool) upperBound(suffixes ...string) (bound int64) {
 		default:
 			continue
 		}
+
 		if largest > 0 && (bound == 0 || largest < bound) {
 			bound = largest
 		}
 	}
+
 	return bound
 }
 
@@ -155,18 +164,21 @@ func (p *nodePool) machineSize(nodes []corev1.Node) (size corev1.ResourceList, k
 		}
 		size[corev1.ResourceCPU] = *resource.NewQuantity(n, resource.DecimalSI)
 	}
+
 	if n := p.upperBound("aws/instance-memory", "amazonaws.com/instance-memory", "/sku-memory"); n > 0 {
 		size[corev1.ResourceMemory] = *resource.NewQuantity(n*mebibyte, resource.BinarySI)
 	}
 	if n := p.upperBound("/instance-gpu-count", "/sku-gpu-count"); n > 0 {
 		size[resourceGPU] = *resource.NewQuantity(n, resource.DecimalSI)
 	}
+
 	guess := func(name corev1.ResourceName, n int64) {
 		if _, listed := size[name]; !listed {
 			size[name] = *resource.NewQuantity(n, resource.DecimalSI)
 			known = false
 		}
 	}
+
 	guess(corev1.ResourceCPU, guessedCPUs)
 	guess(corev1.ResourceMemory, size.Cpu().Value()*guessedMemoryPerCPU)
 	for name, limit := range p.Spec.Limits {
@@ -174,6 +186,7 @@ func (p *nodePool) machineSize(nodes []corev1.Node) (size corev1.ResourceList, k
 			guess(name, 1)
 		}
 	}
+
 	if slices.ContainsFunc(p.Spec.Template.Spec.Taints, func(t corev1.Taint) bool { return t.Key == string(resourceGPU) }) {
 		guess(resourceGPU, 1)
 	}
@@ -187,18 +200,22 @@ func (p *nodePool) upTo(machine, size corev1.ResourceList) (upTo corev1.Resource
 	if nodes, listed := p.Spec.Limits["nodes"]; listed {
 		count = nodes.AsApproximateFloat64()
 	}
+
 	for name, q := range machine {
 		if limit, listed := p.Spec.Limits[name]; listed && !q.IsZero() {
 			count = min(count, limit.AsApproximateFloat64()/float64(q.Value())) // Value rounds allocatable CPU up to whole cores
 		}
 	}
+
 	if count <= 0 {
 		return nil, true
 	}
+
 	limited = !math.IsInf(count, 1)
 	if !limited {
 		count = guessedNodes
 	}
+
 	upTo = scale(size, max(1, int64(count)))
 	if count < 1 { // only a smaller machine is within the limits
 		usable := afterOverhead(p.Spec.Limits, nil)
@@ -208,5 +225,6 @@ func (p *nodePool) upTo(machine, size corev1.ResourceList) (upTo corev1.Resource
 			}
 		}
 	}
+
 	return upTo, limited
 }

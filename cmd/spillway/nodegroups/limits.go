@@ -26,10 +26,12 @@ type Limits struct {
 func ReadLimits(ctx context.Context, c *cluster.Cluster) *Limits {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	status := readStatus(ctx, c)
 	if status == nil {
 		return nil
 	}
+
 	list, err := c.Kube.AppsV1().Deployments(status.Namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return parseLimits(nil)
@@ -45,6 +47,7 @@ func parseLimits(deployments []appsv1.Deployment) *Limits {
 	flags.IntVar(&l.okUnready, "ok-total-unready-count", 3, "")
 	flags.Float64Var(&l.maxUnready, "max-total-unready-percentage", 45, "")
 	flags.IntVar(&l.maxNodesTotal, "max-nodes-total", 0, "")
+
 	for i := range deployments {
 		for _, c := range deployments[i].Spec.Template.Spec.Containers {
 			if strings.Contains(c.Image, "cluster-autoscaler") {
@@ -61,6 +64,7 @@ func (l *Limits) Check(consumer string, realNodes, virtualNodes int) (findings [
 	if l == nil || virtualNodes == 0 {
 		return nil
 	}
+
 	total := realNodes + virtualNodes
 	if virtualNodes > l.okUnready && float64(virtualNodes) > l.maxUnready/100*float64(total) {
 		findings = append(findings, console.Warn(check, fmt.Sprintf("Set its --ok-total-unready-count to %d or more.", virtualNodes+3),
@@ -72,5 +76,6 @@ func (l *Limits) Check(consumer string, realNodes, virtualNodes int) (findings [
 			"the cluster autoscaler of %s counts %s towards --max-nodes-total=%d, which leaves %d for real nodes",
 			consumer, console.Plural(virtualNodes, "virtual node"), l.maxNodesTotal, max(0, l.maxNodesTotal-virtualNodes)))
 	}
+
 	return findings
 }

@@ -79,6 +79,7 @@ func (inv Inventory) Groups(selector map[string]string, homeArchs []string) []Gr
 			rest = slices.DeleteFunc(rest, func(n corev1.Node) bool { return n.Labels[labelNodePool] == pool.Name })
 		}
 	}
+
 	groups = slices.DeleteFunc(append(groups, inv.groupNodes(rest)...), isReserved)
 	taken := map[string]bool{}
 	for i := range groups {
@@ -90,6 +91,7 @@ func (inv Inventory) Groups(selector map[string]string, homeArchs []string) []Gr
 		g.Name = name
 		taken[name] = true
 	}
+
 	slices.SortFunc(groups, func(a, b Group) int {
 		return cmp.Or(cmp.Compare(a.rank(homeArchs), b.rank(homeArchs)), cmp.Compare(b.weight, a.weight),
 			cmp.Compare(a.Name, b.Name))
@@ -105,6 +107,7 @@ func (g Group) rank(homeArchs []string) int {
 			rank = 0
 		}
 	}
+
 	if g.accelerated || (arch != "" && !slices.Contains(homeArchs, arch)) {
 		return rank + 4
 	}
@@ -131,6 +134,7 @@ func (inv Inventory) groupNodes(nodes []corev1.Node) []Group {
 			byKey[key] = append(byKey[key], n)
 		}
 	}
+
 	var groups []Group
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		members := byKey[key]
@@ -142,6 +146,7 @@ func (inv Inventory) groupNodes(nodes []corev1.Node) []Group {
 		}
 		groups = append(groups, g)
 	}
+
 	return groups
 }
 
@@ -152,6 +157,7 @@ func poolOf(n *corev1.Node) v1alpha1.SharedPool {
 	if arch != "" {
 		pool.NodeSelector[corev1.LabelArchStable] = arch
 	}
+
 	for _, key := range append(poolLabels(), modelLabels()...) {
 		if value := n.Labels[key]; value != "" {
 			pool.Name = value
@@ -159,6 +165,7 @@ func poolOf(n *corev1.Node) v1alpha1.SharedPool {
 			return pool
 		}
 	}
+
 	pool.Name = arch
 	if len(pool.Taints) > 0 {
 		key, _, _ := strings.Cut(pool.Taints[0], "=")
@@ -180,6 +187,7 @@ func (inv Inventory) maxSizeOf(pool string) (count int64) {
 			count += size
 		}
 	}
+
 	return count
 }
 
@@ -207,6 +215,7 @@ func lastingTaints(taints []corev1.Taint) []string {
 			}
 		}
 	}
+
 	slices.Sort(out)
 	return slices.Compact(out)
 }

@@ -43,6 +43,7 @@ func (inv Inventory) daemonRequests(node *corev1.Node) corev1.ResourceList {
 			sum[name] = q
 		}
 	}
+
 	return sum
 }
 
@@ -60,6 +61,7 @@ func largestNode(nodes []corev1.Node) corev1.ResourceList {
 			}
 		}
 	}
+
 	return size
 }
 
@@ -72,6 +74,7 @@ func afterOverhead(size, daemons corev1.ResourceList) corev1.ResourceList {
 		}
 		return n - n%fine
 	}
+
 	out := size.DeepCopy()
 	cpu := max(0, min(size.Cpu().MilliValue()*9/10, size.Cpu().MilliValue()-daemons.Cpu().MilliValue()))
 	memory := max(0, min(size.Memory().Value()/10*9, size.Memory().Value()-daemons.Memory().Value()))

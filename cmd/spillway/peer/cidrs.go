@@ -31,6 +31,7 @@ func routedCIDRs(role string, p *v1alpha1.Peering) []routedCIDR {
 	if remote == nil {
 		return nil
 	}
+
 	var out []routedCIDR
 	for _, r := range remote.Ranges {
 		for _, a := range p.Spec.Tunnel.Aliases {
@@ -40,6 +41,7 @@ func routedCIDRs(role string, p *v1alpha1.Peering) []routedCIDR {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -68,6 +70,7 @@ func (t routedCIDR) String() string {
 	if t.As == t.Range {
 		as = "itself"
 	}
+
 	switch {
 	case t.Kind == string(v1alpha1.RangeAPI):
 		kind = "API server"
@@ -143,6 +146,7 @@ func (p *peerRun) releaseNetwork(ctx context.Context) error {
 func (p *peerRun) waitForRoutes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(routesTimeout, p.options.timeout/2))
 	defer cancel()
+
 	for _, e := range p.ends() {
 		if peerings.RemoteNetwork(*e.peering) != nil {
 			continue
@@ -172,12 +176,14 @@ func acceptFreeCIDRs(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, route
 	if peerings.LocalNetwork(p) == nil || p.Spec.Tunnel == nil {
 		return nil
 	}
+
 	inUse := slices.Clone(routes)
 	for _, r := range peerings.LocalNetwork(p).Ranges {
 		if own, err := netip.ParsePrefix(r.CIDR); err == nil {
 			inUse = append(inUse, own)
 		}
 	}
+
 	out := slices.Clone(p.Spec.Tunnel.AcceptedRanges)
 	for _, r := range remote.Ranges {
 		podCIDR, err := netip.ParsePrefix(r.CIDR)
@@ -185,6 +191,7 @@ func acceptFreeCIDRs(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, route
 			out = append(out, r.CIDR)
 		}
 	}
+
 	if len(out) == len(p.Spec.Tunnel.AcceptedRanges) {
 		return nil
 	}

@@ -49,11 +49,13 @@ func TestWaitForNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
 				putPeering(t, p.Home, "cloud", nil)
 				putRoutes(p.Home)
 			}
+
 			run := &peerRun{
 				options: peerOptions{timeout: time.Minute}, steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, ""),
 				consumer: p.Open(t, "home"), provider: p.Open(t, "cloud"), consumerPeering: p.Peering(t, "home", "cloud"),
 				providerPeering: p.Peering(t, "cloud", "home"),
 			}
+
 			observer := p.Open(t, "home")
 			first := run.consumerPeering.ResourceVersion
 			var once sync.Once
@@ -68,11 +70,14 @@ func TestWaitForNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
 					}
 				}}
 			})
+
 			if err := run.consumer.Connect(config); err != nil {
 				t.Fatal(err)
 			}
+
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
+
 			if err := run.waitForNetworks(ctx); err != nil {
 				t.Fatal(err)
 			}
@@ -115,11 +120,13 @@ func firstWithRemote(ctx context.Context, t *testing.T, c *cluster.Cluster, afte
 		t.Fatal(err)
 	}
 	defer watch.Stop()
+
 	for event := range watch.ResultChan() {
 		if p, ok := event.Object.(*v1alpha1.Peering); ok && peerings.RemoteNetwork(p) != nil {
 			return p
 		}
 	}
+
 	t.Fatal("spec.tunnel.remote was never written")
 	return nil
 }

@@ -72,24 +72,29 @@ func TestWaitForNetworks_AcceptsFreeCIDRs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var object map[string]any
 		if err := json.Unmarshal(data, &object); err != nil {
 			t.Fatal(err)
 		}
+
 		side.s.Put("/apis/spillway.dev/v1alpha1/peerings/"+side.name, object)
 		side.s.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/spillway-routes", map[string]any{
 			"metadata": map[string]any{"name": v1alpha1.RoutesLease, "annotations": map[string]any{v1alpha1.AnnotationRoutes: side.routes}},
 		})
 	}
+
 	var out bytes.Buffer
 	run := &peerRun{
 		options: peerOptions{timeout: time.Minute}, steps: console.NewSteps(console.Terminal{Out: &out, Err: &out}, ""), consumer: p.Open(t,
 			"home"), provider: p.Open(t, "cloud"),
 		name: "cloud", consumerName: "home", consumerPeering: p.Peering(t, "home", "cloud"), providerPeering: p.Peering(t, "cloud", "home"),
 	}
+
 	if err := run.waitForNetworks(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	atHome := p.Peering(t, "home", "cloud").Spec.Tunnel
 	atCloud := p.Peering(t, "cloud", "home").Spec.Tunnel
 	if diff := cmp.Diff([]string{"10.2.0.0/16"}, atHome.AcceptedRanges); diff != "" || len(atCloud.AcceptedRanges) > 0 {
@@ -109,6 +114,7 @@ func TestPrintRoutedCIDRs(t *testing.T) {
 	run := &peerRun{steps: console.NewSteps(console.Terminal{Out: &out, Err: &out}, ""), consumer: &cluster.Cluster{Context: "home"},
 		provider: &cluster.Cluster{Context: "cloud"}, consumerPeering: p}
 	run.printRoutedCIDRs()
+
 	want := "home reaches these CIDRs of cloud: 192.168.7.0/24 as 100.117.64.0/24 (nodes), 10.2.0.0/16 as itself (pods)"
 	if got := strings.TrimSpace(out.String()); got != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -171,6 +171,7 @@ func (f *peerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.consumerName, "consumer-name", "", "name of the Peering in the provider (default: from the local context's name)")
 	f.registerShare(flags)
 	f.registerBorrow(flags)
+
 	f.pools = registerPoolFlags(flags, poolFlagTable())
 	flags.StringVar(&f.tunnel, "tunnel", "",
 		"how to join the pod networks: Tunnel, External or Off (default: no change; for a new peering Tunnel if both clusters have gateways, else Off)")
@@ -235,12 +236,14 @@ func (f *peerFlags) parse() (peerOptions, error) {
 	if err := console.CheckTimeout(f.timeout); err != nil {
 		return options, err
 	}
+
 	for _, err := range []error{console.CheckFormat(f.format, console.FormatJSON, console.FormatYAML), f.checkNames(),
 		f.parseShare(&options), f.parseUpTo(&options), f.parseTunnel(&options)} {
 		if err != nil {
 			return options, err
 		}
 	}
+
 	if f.changed("node-labels") {
 		labels, err := parseLabels("--node-labels", f.nodeLabels)
 		if err != nil {
@@ -248,6 +251,7 @@ func (f *peerFlags) parse() (peerOptions, error) {
 		}
 		options.nodeLabels = labels
 	}
+
 	if f.changed("services") {
 		services, err := parseServices(f.services)
 		if err != nil {
@@ -255,10 +259,12 @@ func (f *peerFlags) parse() (peerOptions, error) {
 		}
 		options.services = services
 	}
+
 	var err error
 	if options.home, err = f.home.parse(); err != nil {
 		return options, err
 	}
+
 	options.pools, err = f.pools.parse()
 	return options, err
 }
@@ -279,6 +285,7 @@ func (f *peerFlags) checkNames() error {
 			return err
 		}
 	}
+
 	if f.changed("remote-server") {
 		return checkServer("--remote-server", f.remoteServer)
 	}
@@ -293,6 +300,7 @@ func (f *peerFlags) parseShare(options *peerOptions) error {
 		}
 		options.percent = &percent
 	}
+
 	if f.changed("share-resources") {
 		resources, err := parseResources("--share-resources", f.shareResources)
 		if err != nil {
@@ -300,6 +308,7 @@ func (f *peerFlags) parseShare(options *peerOptions) error {
 		}
 		options.resources = &resources
 	}
+
 	if f.changed("share-node-selector") {
 		selector, err := parseLabels("--share-node-selector", f.nodeSelector)
 		if err != nil {
@@ -307,6 +316,7 @@ func (f *peerFlags) parseShare(options *peerOptions) error {
 		}
 		options.nodeSelector = selector
 	}
+
 	if f.changed("pod-security") {
 		level, err := parsePodSecurity(f.podSecurity)
 		if err != nil {
@@ -314,6 +324,7 @@ func (f *peerFlags) parseShare(options *peerOptions) error {
 		}
 		options.podSecurity = &level
 	}
+
 	if f.changed("same-namespaces") {
 		names := v1alpha1.NamespaceNamesSuffixed
 		if f.sameNamespaces {
@@ -321,6 +332,7 @@ func (f *peerFlags) parseShare(options *peerOptions) error {
 		}
 		options.namespaceNames = &names
 	}
+
 	if f.changed("ingress-class") {
 		if err := checkIngressClass(f.ingressClass); err != nil {
 			return err
@@ -338,6 +350,7 @@ func (f *peerFlags) parsePodLimits(options *peerOptions) error {
 		}
 		options.priorityClass = &f.priorityClass
 	}
+
 	if f.changed("share-max-grace") {
 		seconds, err := parseGrace(f.maxGrace)
 		if err != nil {
@@ -356,6 +369,7 @@ func (f *peerFlags) parseTunnel(options *peerOptions) (err error) {
 		}
 		options.tunnel = &mode
 	}
+
 	if f.changed("api-via") {
 		via, err := parseVia(f.via)
 		if err != nil {
@@ -363,6 +377,7 @@ func (f *peerFlags) parseTunnel(options *peerOptions) (err error) {
 		}
 		options.via = &via
 	}
+
 	if options.acceptCIDRs, err = parseCIDRs(f.acceptCIDRs); err != nil {
 		return err
 	}
@@ -374,5 +389,6 @@ func (f *peerFlags) parseTunnel(options *peerOptions) (err error) {
 	if f.changed("remote-endpoint") {
 		options.remoteEndpoints, err = parseEndpoints("--remote-endpoint", f.remoteEndpoints)
 	}
+
 	return err
 }

@@ -40,6 +40,7 @@ func TestPeerFlags_PodLimits(t *testing.T) {
 				_, ok := row.flags[flag]
 				return ok
 			}
+
 			var options peerOptions
 			err := f.parseShare(&options)
 			if row.wantErr != "" {
@@ -51,6 +52,7 @@ func TestPeerFlags_PodLimits(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got := desiredShare(&v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: before.DeepCopy()}}, options)
 			if diff := cmp.Diff(&row.want, got); diff != "" {
 				t.Errorf("share (-want +got):\n%s", diff)

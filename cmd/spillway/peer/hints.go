@@ -38,6 +38,7 @@ func listHintedServices(ctx context.Context, c *cluster.Cluster) ([]string, erro
 	if err != nil {
 		return nil, nil
 	}
+
 	var names []string
 	for i := range list.Items {
 		s := &list.Items[i]
@@ -48,6 +49,7 @@ func listHintedServices(ctx context.Context, c *cluster.Cluster) ([]string, erro
 			}
 		}
 	}
+
 	return names, nil
 }
 
@@ -61,10 +63,12 @@ func hintAdvice(nodes []corev1.Node, virtual string, ref cluster.KubeconfigRef) 
 		}
 		labelInUse = labelInUse || has
 	}
+
 	if labelInUse {
 		return "Some of your nodes have the label " + masterLabel +
 			", so other software may depend on it: use trafficDistribution: PreferSameZone in these Services instead."
 	}
+
 	label := ref.Kubectl("label node", virtual)
 	return "To keep them, peer with --node-labels " + masterLabel + "=. To restore them later: " +
 		label + " " + masterLabel + "= " + corev1.LabelTopologyZone + "=none && " +

@@ -55,10 +55,12 @@ func TestCheckRouteOverlaps(t *testing.T) {
 			if row.routes != "" {
 				routes = append(routes, netip.MustParsePrefix(row.routes))
 			}
+
 			var got string
 			for _, finding := range checkRouteOverlaps("home", routes, "cloud", remoteNodes) {
 				got += finding.String()
 			}
+
 			if (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
 				t.Errorf("%s: got %q, want %q", name, got, row.want)
 			}

@@ -57,14 +57,17 @@ func (f *homeFlags) parse() (o homeOptions, err error) {
 	o.networks, networksErr = parseAdditions(f.networks, parseHomeNetwork)
 	o.zones, zonesErr = parseAdditions(f.zones, parseZone)
 	o.mirrors, mirrorsErr = parseAdditions(f.mirrors, parseMirror)
+
 	for _, known := range []v1alpha1.OpenPods{v1alpha1.OpenPodsNamespace, v1alpha1.OpenPodsNone} {
 		if strings.EqualFold(f.openPods, string(known)) {
 			o.openPods = known
 		}
 	}
+
 	if f.openPods != "" && o.openPods == "" {
 		err = console.Usagef("Use Namespace or None.", "--open-pods %q is unknown", f.openPods)
 	}
+
 	borrow := &v1alpha1.Borrow{}
 	o.applyTo(borrow)
 	return o, cmp.Or(networksErr, zonesErr, mirrorsErr, err, checkHomeLimits(borrow))
@@ -77,12 +80,14 @@ func parseAdditions[T any](texts []string, parse func(string) (T, error)) (out a
 			out.reset = true
 			continue
 		}
+
 		entry, err := parse(text)
 		if err != nil {
 			return out, err
 		}
 		out.entries = append(out.entries, entry)
 	}
+
 	return out, nil
 }
 
@@ -93,6 +98,7 @@ func parseHomeNetwork(text string) (n v1alpha1.HomeNetwork, _ error) {
 	if parts == nil {
 		return n, console.Usagef(example, "--home-network %q is not of the form CIDR:PORTS", text)
 	}
+
 	cidr, err := netip.ParsePrefix(parts[1])
 	if addr, addrErr := netip.ParseAddr(parts[2] + parts[3]); addrErr == nil {
 		cidr = netip.PrefixFrom(addr, addr.BitLen())
@@ -105,10 +111,12 @@ func parseHomeNetwork(text string) (n v1alpha1.HomeNetwork, _ error) {
 		return n, console.Usagef(fmt.Sprintf("Use %s for the network, or %s for the host.", cidr.Masked(), netip.PrefixFrom(cidr.Addr(), cidr.Addr().BitLen())),
 			"--home-network %q has host bits", text)
 	}
+
 	if err := address.Check([]netip.Prefix{cidr}); err != nil {
 		return n, console.Usagef("Declare only the unicast networks that twins need.", "--home-network %s",
 			strings.TrimSuffix(err.Error(), ": "+address.ErrInvalidCIDR.Error()))
 	}
+
 	n.CIDR = cidr.String()
 	for item := range strings.SplitSeq(parts[4], ",") {
 		port, ok := parseNetworkPort(strings.TrimSpace(item))
@@ -130,6 +138,7 @@ func parseNetworkPort(text string) (port v1alpha1.NetworkPort, ok bool) {
 		port.EndPort = int32(last)
 		err = cmp.Or(err, lastErr)
 	}
+
 	validRange := first > 0 && (!isRange || port.EndPort >= port.Port)
 	validProtocol := slices.Contains([]corev1.Protocol{"", corev1.ProtocolUDP, corev1.ProtocolSCTP}, port.Protocol)
 	return port, err == nil && validRange && validProtocol
@@ -160,6 +169,7 @@ func (a additions[T]) merge(list []T, combine func(old, added T) (T, bool)) []T 
 	if a.reset {
 		list = nil
 	}
+
 	for _, added := range a.entries {
 		if i := slices.IndexFunc(list, func(old T) bool {
 			_, same := combine(old, added)
@@ -170,6 +180,7 @@ func (a additions[T]) merge(list []T, combine func(old, added T) (T, bool)) []T 
 			list = append(list, added)
 		}
 	}
+
 	return list
 }
 
@@ -183,6 +194,7 @@ func (o homeOptions) applyTo(borrow *v1alpha1.Borrow) {
 		}
 		return old, old.CIDR == added.CIDR
 	})
+
 	borrow.DNSZones = o.zones.merge(borrow.DNSZones, func(old, added string) (string, bool) { return old, old == added })
 	borrow.ImageMirrors = o.mirrors.merge(borrow.ImageMirrors, func(old, added v1alpha1.ImageMirror) (v1alpha1.ImageMirror, bool) {
 		return added, old.Prefix == added.Prefix
@@ -194,6 +206,7 @@ func checkHomeLimits(borrow *v1alpha1.Borrow) error {
 	for _, n := range borrow.Networks {
 		ports = max(ports, len(n.Ports))
 	}
+
 	for _, list := range []struct {
 		what, advice string
 		count, limit int
@@ -207,5 +220,6 @@ func checkHomeLimits(borrow *v1alpha1.Borrow) error {
 			return console.Usagef(list.advice, "%d %s exceed the limit of %d", list.count, list.what, list.limit)
 		}
 	}
+
 	return nil
 }

@@ -38,6 +38,7 @@ func TestHomeFlags_Refused(t *testing.T) {
 	for i := range v1alpha1.MaxHomeNetworks + 1 {
 		many = append(many, fmt.Sprintf("10.0.0.%d:80", i))
 	}
+
 	for want, flags := range map[string]homeFlags{
 		"not of the form CIDR:PORTS": {networks: []string{"10.0.0.0/8"}}, "has host bits": {networks: []string{"10.0.0.1/8:80"}},
 		"default route": {networks: []string{"0.0.0.0/0:80"}}, "link-local": {networks: []string{"169.254.0.0/24:80"}},
@@ -61,6 +62,7 @@ func TestJoin_DeclaresNetworks(t *testing.T) {
 	if err := flags.Parse([]string{"--home-network", "192.168.77.10:5432", "--home-dns-zone", "corp.internal"}); err != nil {
 		t.Fatal(err)
 	}
+
 	options, err := f.parseJoin(nil)
 	if err != nil {
 		t.Fatal(err)

@@ -31,6 +31,7 @@ func (p *peerRun) removeHomeLists(ctx context.Context, want *v1alpha1.Borrow) er
 	if want == nil || got == nil {
 		return nil
 	}
+
 	for field, n := range map[string][2]int{
 		"networks": {len(want.Networks), len(got.Networks)}, "dnsZones": {len(want.DNSZones), len(got.DNSZones)},
 		"imageMirrors": {len(want.ImageMirrors), len(got.ImageMirrors)},
@@ -41,17 +42,21 @@ func (p *peerRun) removeHomeLists(ctx context.Context, want *v1alpha1.Borrow) er
 			remove[field] = nil
 		}
 	}
+
 	if len(remove) == 0 {
 		return nil
 	}
+
 	patch, err := json.Marshal(map[string]any{"spec": map[string]any{"borrow": remove}})
 	if err != nil {
 		return err
 	}
+
 	patched, err := p.consumer.Peerings.Patch(ctx, p.consumerPeering.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
 	if err != nil {
 		return cluster.WrapError(p.consumer, "remove lists from spec.borrow of the Peering", err)
 	}
+
 	p.consumerPeering = patched
 	return nil
 }
@@ -62,8 +67,10 @@ func (p *peerRun) reportNetworks(ctx context.Context) error {
 	if borrow := p.consumerPeering.Spec.Borrow; borrow == nil || len(borrow.Networks)+len(borrow.DNSZones) == 0 {
 		return nil
 	}
+
 	wait, cancel := context.WithTimeout(ctx, min(exchangeTimeout, p.options.timeout/2))
 	defer cancel()
+
 	err := p.watchEnds(wait, p.ends(), func() (bool, error) {
 		c := peerings.Condition(p.consumerPeering, v1alpha1.ConditionNetworksOpen)
 		return c != nil && c.ObservedGeneration == p.consumerPeering.Generation && c.Reason != v1alpha1.ReasonNotAccepted, nil
@@ -71,6 +78,7 @@ func (p *peerRun) reportNetworks(ctx context.Context) error {
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
+
 	message := "spillwayd has not reported on them"
 	if c := peerings.Condition(p.consumerPeering, v1alpha1.ConditionNetworksOpen); c != nil {
 		message = c.Message
@@ -79,6 +87,7 @@ func (p *peerRun) reportNetworks(ctx context.Context) error {
 			return nil
 		}
 	}
+
 	p.steps.Warned("home's networks are not all open", message)
 	p.findings = append(p.findings, console.Warn("home-networks", "To check again: "+p.consumer.Ref().Spillway("status"), "%s", message))
 	return nil

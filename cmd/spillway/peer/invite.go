@@ -46,11 +46,14 @@ func (r *inviteRun) run(ctx context.Context, term console.Terminal) (err error) 
 			return err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, r.options.timeout)
 	defer cancel()
+
 	if r.provider, err = cluster.Open(r.options.remote, "provider"); err != nil {
 		return err
 	}
+
 	switch {
 	case r.withdraw:
 		return r.runSteps(ctx, []step{{"the API server answers", r.identify}, {"invitation for " + r.consumerName, r.withdrawInvitation}})
@@ -64,6 +67,7 @@ func (r *inviteRun) invite(ctx context.Context) error {
 	if err := r.checkProviderContext(); err != nil {
 		return err
 	}
+
 	r.steps.Headline("Invitation: %s may borrow from %s", r.consumerName, r.provider.Context)
 	err := r.runSteps(ctx, []step{
 		{"the API server answers", r.identify},
@@ -77,6 +81,7 @@ func (r *inviteRun) invite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.steps.Note("%s", describeShare(r.plan.share))
 	if r.options.dryRun {
 		r.manifests = []manifest{{
@@ -87,6 +92,7 @@ func (r *inviteRun) invite(ctx context.Context) error {
 		r.printProposal()
 		return nil
 	}
+
 	err = r.runSteps(ctx, []step{
 		{"Peering " + r.consumerName, r.writePeering},
 		{"the consumer can join", r.waitUntilJoinable},
@@ -95,6 +101,7 @@ func (r *inviteRun) invite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.printProposal()
 	r.printNextSteps()
 	return nil
@@ -124,10 +131,12 @@ func (r *inviteRun) checkExisting(ctx context.Context) (string, error) {
 	if err := requireField(ctx, r.provider, "invitations", "share", "revoked"); err != nil {
 		return "", err
 	}
+
 	all, err := peerings.List(ctx, r.provider, "")
 	if err != nil {
 		return "", err
 	}
+
 	r.providerPeering = peerings.Find(all, r.consumerName)
 	if r.providerPeering != nil {
 		r.clusterID = cmp.Or(r.clusterID, r.providerPeering.Spec.ClusterID)
@@ -136,6 +145,7 @@ func (r *inviteRun) checkExisting(ctx context.Context) (string, error) {
 		return "", console.Problemf("Give the ID of the other cluster.", "a cluster cannot invite itself: %s is the ID of %s",
 			r.clusterID, r.provider.Title())
 	}
+
 	return "", cmp.Or(checkConflict(r.provider, "spillway invite", all, r.consumerName, r.clusterID),
 		checkNotRevoked(r.provider, r.providerPeering), r.checkLoginProxy())
 }
@@ -165,6 +175,7 @@ func (r *inviteRun) waitUntilJoinable(ctx context.Context) (string, error) {
 			c.Reason == v1alpha1.ReasonCredentialDenied)
 		return r.providerPeering.Spec.IsRevoked() || settled
 	})
+
 	if c := peerings.Condition(r.providerPeering, v1alpha1.ConditionTenantReady); err == nil && c != nil && c.Reason == v1alpha1.ReasonCredentialDenied {
 		return "", console.Problemf(peerings.Advise(r.provider.Ref(), r.providerPeering, *c), "%s", c.Message)
 	}
@@ -179,6 +190,7 @@ func (r *inviteRun) waitUntilJoinable(ctx context.Context) (string, error) {
 			return hasGateways(peerings.LocalNetwork(r.providerPeering))
 		})
 	}
+
 	return "namespace " + r.namespace(), err
 }
 
@@ -193,6 +205,7 @@ func (r *inviteRun) issue(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", cluster.WrapError(r.provider, "read namespace "+r.namespace(), err)
 	}
+
 	inv := r.desiredInvitation(ctx)
 	if err := r.addTakenRanges(ctx, inv); err != nil {
 		return "", err
@@ -203,6 +216,7 @@ func (r *inviteRun) issue(ctx context.Context) (string, error) {
 	if err := r.requestToken(ctx, inv); err != nil {
 		return "", err
 	}
+
 	expiration := inv.ExpirationTime.Format(time.RFC3339)
 	_, err = core.ConfigMaps(r.namespace()).Create(ctx, &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.InvitationConfigMap, Namespace: r.namespace(),
@@ -212,6 +226,7 @@ func (r *inviteRun) issue(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", cluster.WrapError(r.provider, "create ConfigMap "+r.namespace()+"/"+v1alpha1.InvitationConfigMap, err)
 	}
+
 	r.result.Token = inv.Encode()
 	r.result.Invitation = openStatus(inv)
 	return "id " + inv.ID + ", valid until " + expiration, nil
@@ -230,6 +245,7 @@ func (r *inviteRun) desiredInvitation(ctx context.Context) *invitation.Invitatio
 		Server: api.Server, CABundle: api.CABundle, TLSServerName: api.TLSServerName, Via: api.Via,
 		TunnelMode: r.tunnel.mode, Network: peerings.LocalNetwork(r.providerPeering),
 	}
+
 	for _, pool := range r.plan.share.Pools {
 		inv.Pools = append(inv.Pools, pool.Name)
 	}
@@ -247,21 +263,25 @@ func (r *inviteRun) requestToken(ctx context.Context, inv *invitation.Invitation
 	if err != nil {
 		return cluster.WrapError(r.provider, "create ServiceAccount "+namespace+"/"+name, err)
 	}
+
 	r.steps.Changed = true
 	binding := applyrbacv1.RoleBinding(name, namespace).
 		WithRoleRef(applyrbacv1.RoleRef().WithAPIGroup(rbacv1.GroupName).WithKind("ClusterRole").WithName(v1alpha1.InvitationRole)).
 		WithSubjects(applyrbacv1.Subject().WithKind(rbacv1.ServiceAccountKind).WithNamespace(namespace).WithName(name))
+
 	_, err = r.provider.Kube.RbacV1().RoleBindings(namespace).Apply(ctx, binding,
 		metav1.ApplyOptions{FieldManager: peerings.ManagerShare, Force: true})
 	if err != nil {
 		return cluster.WrapError(r.provider, "write RoleBinding "+namespace+"/"+name, err)
 	}
+
 	request, err := accounts.CreateToken(ctx, name, &authenticationv1.TokenRequest{
 		Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(r.ttl / time.Second))},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		return cluster.WrapError(r.provider, "request a token for ServiceAccount "+namespace+"/"+name, err)
 	}
+
 	// The API server may grant less than --ttl.
 	inv.ID = string(account.UID)
 	inv.Token = request.Status.Token
@@ -286,6 +306,7 @@ func (r *inviteRun) deleteInvitation(ctx context.Context) error {
 			return cluster.WrapError(r.provider, "delete "+object.kind+" "+r.namespace()+"/"+object.name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -302,6 +323,7 @@ func (r *inviteRun) printNextSteps() {
 	if r.viaTunnel() {
 		r.steps.Note("join prints an answer. Pass it to: %s", r.provider.Ref().Spillway("invite", r.consumerName, "--answer FILE"))
 	}
+
 	if r.tunnel.mode == "" {
 		r.steps.Note("Pods do not reach pods of the other cluster. To join the networks, make a node a gateway and invite again:")
 		r.steps.Note("  %s", r.provider.Ref().Kubectl("label node NODE", v1alpha1.LabelGateway+"="))

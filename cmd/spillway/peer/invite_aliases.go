@@ -38,6 +38,7 @@ func aliasesInUse(all []v1alpha1.Peering) []string {
 			}
 		}
 	}
+
 	slices.SortFunc(used, func(a, b netip.Prefix) int { return cmp.Or(a.Bits()-b.Bits(), a.Compare(b)) })
 	used = slices.Compact(used)
 	var out []string
@@ -53,6 +54,7 @@ func (r *inviteRun) compareAliases(ctx context.Context, answer *invitation.Answe
 	if r.result.Invitation.State == v1alpha1.InvitationRedeemed {
 		return "already joined", nil
 	}
+
 	err := r.waitForPeering(ctx, r.provider, &r.providerPeering, []string{v1alpha1.ConditionTunnelUp}, func() bool {
 		p := r.providerPeering
 		return p.Status.ObservedGeneration >= p.Generation && hasSeen(peerings.LocalNetwork(p), peerings.RemoteNetwork(p))
@@ -65,6 +67,7 @@ func (r *inviteRun) compareAliases(ctx context.Context, answer *invitation.Answe
 			r.provider.Ref().Spillway("invite", r.consumerName, "--api-via tunnel")+"`, and have the consumer join with that one.",
 			"the consumer cannot connect yet: it does not know that its CIDR %s is %s in this cluster", a.Range, a.As)
 	}
+
 	return "", nil
 }
 

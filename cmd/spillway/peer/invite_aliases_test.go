@@ -17,6 +17,7 @@ func TestAliasesInUse(t *testing.T) {
 		with(v1alpha1.Alias{Range: "192.168.1.0/24", As: "100.64.7.0/24"}, v1alpha1.Alias{Range: "10.1.0.0/16", As: "10.1.0.0/16"}),
 		with(v1alpha1.Alias{Range: "10.1.0.0/16", As: "100.70.0.0/16"}),
 	})
+
 	if want := []string{"100.70.0.0/16", "100.64.7.0/24"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -28,6 +29,7 @@ func TestUnexpectedAlias(t *testing.T) {
 		api     = "10.96.0.1/32"
 		transit = "100.80.0.0/16"
 	)
+
 	answer := &invitation.Answer{
 		Aliases: []v1alpha1.Alias{{Range: pods, As: "100.70.0.0/16"}},
 		Network: &v1alpha1.ClusterNetwork{Ranges: []v1alpha1.NetworkRange{
@@ -35,6 +37,7 @@ func TestUnexpectedAlias(t *testing.T) {
 			{CIDR: transit, Kind: v1alpha1.RangeNodes, StandsFor: "digest"},
 		}},
 	}
+
 	for name, row := range map[string]struct {
 		allocated v1alpha1.Alias
 		want      bool

@@ -27,6 +27,7 @@ func (r *inviteRun) readInvitationStatus(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.providerPeering = &found[0]
 	r.result.Invitation = nil
 	record, err := r.provider.Kube.CoreV1().ConfigMaps(r.namespace()).Get(ctx, v1alpha1.InvitationConfigMap, metav1.GetOptions{})
@@ -36,6 +37,7 @@ func (r *inviteRun) readInvitationStatus(ctx context.Context) error {
 	if err != nil {
 		return cluster.WrapError(r.provider, "read ConfigMap "+r.namespace()+"/"+v1alpha1.InvitationConfigMap, err)
 	}
+
 	expiration, _ := time.Parse(time.RFC3339, record.Data[v1alpha1.InvitationExpirationKey]) // an invalid time counts as expired
 	status := openStatus(&invitation.Invitation{ID: record.Data[v1alpha1.InvitationIDKey], ExpirationTime: expiration})
 	if reported := r.providerPeering.Status.Invitation; reported != nil && reported.ID == status.ID {
@@ -44,6 +46,7 @@ func (r *inviteRun) readInvitationStatus(ctx context.Context) error {
 	if status.State == v1alpha1.InvitationOpen && !r.provider.Clock.Now().Before(expiration) {
 		status.State = v1alpha1.InvitationExpired
 	}
+
 	r.result.Invitation = status
 	return nil
 }
@@ -59,6 +62,7 @@ func (r *inviteRun) withdrawInvitation(ctx context.Context) (string, error) {
 	if err := r.deleteInvitation(ctx); err != nil {
 		return "", err
 	}
+
 	r.result.Invitation = nil
 	if !r.steps.Changed {
 		return "there is none", nil
@@ -75,6 +79,7 @@ func readAnswer(ctx context.Context, term console.Terminal, path string) (*invit
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := invitation.DecodeAnswer(text)
 	if err != nil {
 		return nil, console.Problemf("Copy the whole line that spillway join has printed.", "%s", err)
@@ -92,6 +97,7 @@ func (r *inviteRun) acceptAnswer(ctx context.Context, answer *invitation.Answer)
 		})
 		return result, err
 	}
+
 	err := r.runSteps(ctx, []step{
 		{"the API server answers", r.identify},
 		{"answer of cluster " + answer.ConsumerID, write},
@@ -116,6 +122,7 @@ func (r *inviteRun) writeAnswer(ctx context.Context, answer *invitation.Answer) 
 	if err := r.bindClusterID(ctx, answer.ConsumerID); err != nil {
 		return "", err
 	}
+
 	accepted := acceptedCIDRs(r.providerPeering, r.options.acceptCIDRs)
 	if equality.Semantic.DeepEqual(peerings.RemoteNetwork(r.providerPeering), answer.Network) &&
 		len(accepted) == len(r.providerPeering.Spec.Tunnel.AcceptedRanges) {
@@ -124,6 +131,7 @@ func (r *inviteRun) writeAnswer(ctx context.Context, answer *invitation.Answer) 
 	if err := r.clearAnnouncedNetwork(ctx); err != nil {
 		return "", err
 	}
+
 	patch, err := peeringclient.NetworkPatch(r.providerPeering, answer.Network, accepted)
 	if err != nil {
 		return "", fmt.Errorf("encode the consumer's network: %w", err)
@@ -164,6 +172,7 @@ func checkAnswer(c *cluster.Cluster, p *v1alpha1.Peering, status *v1alpha1.Invit
 	case peerings.ModeOf(p) != v1alpha1.TunnelModeTunnel:
 		return console.Problemf(again+" --tunnel Tunnel", "the Peering %q has no tunnel", p.Name)
 	}
+
 	return nil
 }
 
@@ -173,6 +182,7 @@ func (r *inviteRun) bindClusterID(ctx context.Context, id string) error {
 	if r.providerPeering.Spec.ClusterID != "" {
 		return nil
 	}
+
 	all, err := peerings.List(ctx, r.provider, "")
 	if err == nil {
 		err = checkConflict(r.provider, "spillway invite", all, r.consumerName, id)
@@ -180,11 +190,13 @@ func (r *inviteRun) bindClusterID(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+
 	pin := "If the answer really comes from that cluster, invite it again with --cluster-id " + id + "."
 	if invitation.Collides(id, r.provider.ID) ||
 		slices.ContainsFunc(all, func(p v1alpha1.Peering) bool { return invitation.Collides(id, p.Spec.ClusterID) }) {
 		return console.Problemf(pin, "the ID %s would give the consumer the names of another cluster", id)
 	}
+
 	namespaces, err := r.provider.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant + "=" + id})
 	if err != nil {
 		return cluster.WrapError(r.provider, "list namespaces", err)
@@ -192,6 +204,7 @@ func (r *inviteRun) bindClusterID(ctx context.Context, id string) error {
 	if len(namespaces.Items) > 0 {
 		return console.Problemf(pin, "namespace %s already belongs to a tenant with the ID %s", namespaces.Items[0].Name, id)
 	}
+
 	return r.patchPeering(ctx, r.provider, &r.providerPeering, v1alpha1.FieldManagerNetwork, mergePatch(map[string]any{
 		"metadata": map[string]any{"resourceVersion": r.providerPeering.ResourceVersion,
 			"annotations": map[string]string{v1alpha1.AnnotationClusterIDUnverified: "true"}},

@@ -76,6 +76,7 @@ func InviteCommand(term console.Terminal) *cobra.Command {
 			return runInvite(cmd.Context(), term, options, *own)
 		},
 	}
+
 	own.register(f, cmd.Flags())
 	return cmd
 }
@@ -88,6 +89,7 @@ func (o *inviteOptions) register(f *peerFlags, flags *pflag.FlagSet) {
 	flags.StringVar(&f.remoteServer, "server", "",
 		"address of this cluster's API server for pods of the consumer (default: the one in the kubeconfig)")
 	f.registerShare(flags)
+
 	pools := sharedPoolFlags()
 	pools[0].usage = "pool to share: NAME of a proposed pool, or NAME:NODE_LABELS (repeat it for further pools)"
 	f.pools = registerPoolFlags(flags, pools)
@@ -126,6 +128,7 @@ func (o *inviteOptions) parse(f *peerFlags, flags *pflag.FlagSet, args []string)
 	if err != nil {
 		return options, err
 	}
+
 	options.consumerName = peerings.ParseName(args[0])
 	options.remote = options.local
 	options.remoteEndpoints = options.endpoints

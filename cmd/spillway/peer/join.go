@@ -37,6 +37,7 @@ func runJoin(ctx context.Context, term console.Terminal, options peerOptions, pa
 			_, err := invitation.Decode(text)
 			return err == nil
 		}})
+
 	r.steps = console.NewSteps(term, options.format)
 	if err == nil {
 		r.invitation, err = decodeInvitation(text)
@@ -47,8 +48,10 @@ func runJoin(ctx context.Context, term console.Terminal, options peerOptions, pa
 	if !hasTimeout && *cmp.Or(options.via, &r.invitation.Via) == v1alpha1.APIViaTunnel {
 		r.options.timeout = answerTimeout
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, r.options.timeout)
 	defer cancel()
+
 	err = r.run(ctx)
 	r.result.Provider = &cluster.Side{Server: r.invitation.Server, ClusterID: r.invitation.ProviderID, Peering: r.invitation.PeeringName}
 	if r.api != nil {
@@ -61,10 +64,12 @@ func (r *joinRun) run(ctx context.Context) (err error) {
 	if r.consumer, err = cluster.Open(r.options.local, "consumer"); err != nil {
 		return err
 	}
+
 	r.steps.Headline("Joining: %s borrows from the cluster that issued invitation %s", r.consumer.Context, r.invitation.ID)
 	for _, line := range describeInvitation(r.invitation) {
 		r.steps.Note("%s", line)
 	}
+
 	err = r.runSteps(ctx, []step{
 		{"the API server answers", r.identify},
 		{"you have the permissions", r.checkPermissions},
@@ -78,6 +83,7 @@ func (r *joinRun) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	if r.options.dryRun {
 		r.manifests = r.joinManifests()
 		r.steps.Headline("Dry run: nothing was changed, and the invitation was not used.")
@@ -91,6 +97,7 @@ func (r *joinRun) run(ctx context.Context) (err error) {
 	if err := r.writeSettings(ctx); err != nil {
 		return err
 	}
+
 	return r.waitUntilReady(ctx)
 }
 
@@ -106,14 +113,17 @@ func (r *joinRun) checkExisting(ctx context.Context) (string, error) {
 	if err := requireField(ctx, r.consumer, "invitations", "api", "rotateAfterDays"); err != nil {
 		return "", err
 	}
+
 	all, err := peerings.List(ctx, r.consumer, "")
 	if err != nil {
 		return "", err
 	}
+
 	named := r.options.name != ""
 	r.name = joinName(r.options.name, all, r.invitation)
 	r.options.name = r.name
 	r.consumerPeering = peerings.Find(all, r.name)
+
 	err = cmp.Or(checkConflict(r.consumer, "--name", all, r.name, r.invitation.ProviderID),
 		checkJoinable(r.consumer, r.consumerPeering, r.invitation, named))
 	if err != nil {
@@ -122,6 +132,7 @@ func (r *joinRun) checkExisting(ctx context.Context) (string, error) {
 	if err := r.checkVirtualNode(ctx); err != nil {
 		return "", err
 	}
+
 	name := secretName(r.name)
 	inUse := r.consumerPeering != nil && r.consumerPeering.Spec.API != nil
 	if inUse {
@@ -136,6 +147,7 @@ func (r *joinRun) checkExisting(ctx context.Context) (string, error) {
 	if r.consumerPeering != nil {
 		return "Peering " + r.name + " exists", nil
 	}
+
 	return "", nil
 }
 
@@ -150,6 +162,7 @@ func (r *joinRun) checkInvitation(context.Context) (string, error) {
 		}
 		return "already joined", nil
 	}
+
 	err := r.invitation.Check(r.consumer.ID, r.consumer.Clock.Now())
 	if errors.Is(err, invitation.ErrExpired) && r.consumerPeering != nil && r.previous != nil && r.previous.ID == r.invitation.ID {
 		return "already stored", nil // the controller may have redeemed it in time, and reports the outcome
@@ -166,6 +179,7 @@ func (r *joinRun) planConnection(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	offered := r.invitation.TunnelMode
 	r.tunnel = chooseJoinMode(r.options.tunnel, r.consumerPeering, offered, gateways)
 	r.api = joinAPI(r.consumerPeering, r.invitation, r.abandonedInvitation(ctx), r.options)
@@ -180,6 +194,7 @@ func (r *joinRun) planConnection(ctx context.Context) (string, error) {
 	case viaTunnel && peerings.RemoteNetwork(r.consumerPeering) == nil && !hasGateways(r.invitation.Network):
 		return "", console.Problemf("Ask for an invitation with --api-via tunnel.", "the invitation does not describe the provider's gateways")
 	}
+
 	if r.api.Server != r.invitation.Server && r.options.remoteServer == "" && !viaTunnel {
 		r.steps.DeferNote("The Peering keeps its address %s. To change it, use --remote-server.", r.api.Server)
 	}
@@ -203,11 +218,13 @@ func (r *joinRun) planPools(context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	r.borrow = plan.borrow
 	var names []string
 	for _, pool := range r.borrow.Pools {
 		names = append(names, pool.Name)
 	}
+
 	if len(names) == 0 {
 		names = r.invitation.Pools[:min(1, len(r.invitation.Pools))]
 	}
@@ -238,6 +255,7 @@ func (r *joinRun) waitUntilReady(ctx context.Context) error {
 	if err := r.waitForConditions(ctx, append(types, v1alpha1.ConditionReady)); err != nil {
 		return err
 	}
+
 	r.printRoutedCIDRs()
 	if err := r.reportExchange(ctx); err != nil {
 		return err
@@ -245,6 +263,7 @@ func (r *joinRun) waitUntilReady(ctx context.Context) error {
 	if err := r.reportNetworks(ctx); err != nil {
 		return err
 	}
+
 	r.printSummary("Joined", "Already joined")
 	if r.tunnel.mode == "" && r.invitation.TunnelMode == v1alpha1.TunnelModeTunnel {
 		r.steps.Note("Pods do not reach pods of the other cluster, although the provider offers a tunnel. To get it, make a node a gateway and enable it:")

@@ -63,6 +63,7 @@ func JoinCommand(term console.Terminal) *cobra.Command {
 			return runJoin(cmd.Context(), term, options, append(args, "-")[0], f.changed("timeout"))
 		},
 	}
+
 	f.registerJoin(cmd.Flags())
 	return cmd
 }
@@ -74,6 +75,7 @@ func (f *peerFlags) registerJoin(flags *pflag.FlagSet) {
 	flags.StringVar(&f.remoteServer, "remote-server", "",
 		"address of the provider's API server for pods of this cluster (default: no change; for a new Peering the one in the invitation)")
 	f.registerBorrow(flags)
+
 	pools := slices.Insert(borrowedPoolFlags(), 0, poolFlag{name: "pool", example: "gpu",
 		usage: "borrow this pool of the provider instead of its first one (repeat it, in order of preference)"})
 	pools[2].usage = "taints of a pool's virtual node"
@@ -92,6 +94,7 @@ func (f *peerFlags) parseJoin(args []string) (peerOptions, error) {
 		return peerOptions{}, console.Usagef("Give the path of the file with the invitation, or - for stdin.",
 			"join takes at most one argument, but got %d", len(args))
 	}
+
 	options, err := f.parse()
 	for _, pool := range options.pools {
 		if pool.selector != nil {

@@ -27,6 +27,7 @@ func decodeInvitation(text []byte) (*invitation.Invitation, error) {
 	if err != nil {
 		return nil, console.Problemf("Copy the whole output of spillway invite again, or ask for a new invitation.", "%s", err)
 	}
+
 	isUnprintable := func(r rune) bool { return r <= ' ' || r > unicode.MaxASCII-1 }
 	badText := !isHTTPS(inv.Server) || strings.ContainsFunc(inv.Server+inv.TLSServerName+strings.Join(inv.Pools, ""), isUnprintable) ||
 		len(inv.PeeringName) > peerings.MaxNameLength
@@ -37,6 +38,7 @@ func decodeInvitation(text []byte) (*invitation.Invitation, error) {
 	if badText || badPools || badRoute || badMode {
 		return nil, console.Problemf(askForInvitation, "the invitation has missing or invalid fields")
 	}
+
 	return inv, nil
 }
 
@@ -46,16 +48,19 @@ func describeInvitation(inv *invitation.Invitation) []string {
 	if inv.Via == v1alpha1.APIViaTunnel {
 		api += ", through the tunnel"
 	}
+
 	lines := []string{fmt.Sprintf("Provider %s, %s; it calls this cluster %s", inv.ProviderID, api, inv.PeeringName)}
 	if len(inv.Pools) > 0 {
 		lines = append(lines, "Pools, to choose with --pool (default: the first): "+strings.Join(inv.Pools, ", "))
 	}
+
 	var cidrs []string
 	for _, r := range cmp.Or(inv.Network, &v1alpha1.ClusterNetwork{}).Ranges {
 		if cidr, err := netip.ParsePrefix(r.CIDR); err == nil && r.Kind == v1alpha1.RangePods {
 			cidrs = append(cidrs, cidr.String())
 		}
 	}
+
 	if len(cidrs) > 0 {
 		lines = append(lines, "Pod CIDRs, which get aliases unless --accept-cidrs lists them: "+console.JoinNames(cidrs, 8))
 	}
@@ -90,6 +95,7 @@ func checkJoinable(c *cluster.Cluster, existing *v1alpha1.Peering, inv *invitati
 			c.Ref().Spillway("unpeer", existing.Name, "--dry-run"), "the invitation is for the tenant %q, but the Peering %q of %s borrows from that provider as %q",
 			inv.PeeringName, existing.Name, c.Title(), existing.Spec.API.PeeringName)
 	}
+
 	return nil
 }
 
@@ -109,12 +115,14 @@ func joinAPI(existing *v1alpha1.Peering, inv, abandoned *invitation.Invitation, 
 		if abandoned != nil && cmp.Or(abandoned.Via, v1alpha1.APIDirect) == cmp.Or(api.Via, v1alpha1.APIDirect) && abandoned.Via != inv.Via {
 			api.Via = cmp.Or(inv.Via, v1alpha1.APIDirect)
 		}
+
 		// A restored consumer may have missed a change of the provider's CA.
 		if !meta.IsStatusConditionTrue(existing.Status.Conditions, v1alpha1.ConditionAuthenticated) &&
 			!bytes.Equal(api.CABundle, inv.CABundle) {
 			api.CABundle = mergeCABundles(api.CABundle, inv.CABundle, false)
 		}
 	}
+
 	api.TenantNamespace = inv.TenantNamespace()
 	api.PeeringName = inv.PeeringName
 	api.Server = cmp.Or(options.remoteServer, api.Server)
@@ -147,6 +155,7 @@ func joinBorrow(existing *v1alpha1.Peering, offered []string, options peerOption
 		(hasNode || !options.pools[0].chosen) {
 		plan.borrow.Pools = []v1alpha1.BorrowedPool{{Name: offered[0]}} // what is borrowed implicitly
 	}
+
 	for _, o := range options.pools {
 		borrowed := slices.ContainsFunc(plan.borrow.Pools, func(b v1alpha1.BorrowedPool) bool { return b.Name == o.name })
 		switch {
@@ -158,10 +167,12 @@ func joinBorrow(existing *v1alpha1.Peering, offered []string, options peerOption
 		case !o.chosen:
 			return nil, console.Problemf("Add --pool "+o.name+".", "pool %q is not borrowed", o.name)
 		}
+
 		if err := plan.setBorrowed(v1alpha1.SharedPool{Name: o.name}, nil, o); err != nil {
 			return nil, err
 		}
 	}
+
 	return plan, nil
 }
 

@@ -83,11 +83,13 @@ func TestBorrow_KeepsPrices(t *testing.T) {
 			if err != nil {
 				t.Fatalf("join with %s: %v", name, err)
 			}
+
 			peered := &poolPlan{peered: true, borrow: desiredBorrow(existing, "cloud", options),
 				share: &v1alpha1.Share{Pools: []v1alpha1.SharedPool{linuxPool("web", nil), linuxPool("gpu", []string{"gpu"})}}}
 			if err := peered.apply(options.pools); err != nil {
 				t.Fatalf("peer with %s: %v", name, err)
 			}
+
 			for command, borrow := range map[string]*v1alpha1.Borrow{"join": joined.borrow, "peer": peered.borrow} {
 				if !cmp.Equal(borrow.Prices, ofPeer) || !cmp.Equal(borrow.Pools[0].Prices, ofPool) {
 					t.Errorf("%s with %s changes prices: %+v", command, name, borrow)

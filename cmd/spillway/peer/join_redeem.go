@@ -30,12 +30,15 @@ func (r *joinRun) redeem(ctx context.Context) error {
 		{"consumer: invitation", r.storeInvitation},
 		{"the provider accepts the invitation", r.waitForOutcome},
 	})
+
 	status := r.result.Invitation
 	if err == nil || !isRefused(status) || len(r.undo) == 0 {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
+
 	undoErr := r.steps.Run("the changes are undone", func() (string, error) {
 		var errs []error
 		for _, undo := range slices.Backward(r.undo) {
@@ -43,6 +46,7 @@ func (r *joinRun) redeem(ctx context.Context) error {
 		}
 		return "", cmp.Or(errs...)
 	})
+
 	r.steps.Changed = undoErr != nil
 	if undoErr != nil {
 		r.steps.Note("%s", undoErr)
@@ -66,10 +70,12 @@ func (r *joinRun) writePeering(ctx context.Context) (string, error) {
 			want.Spec.Tunnel = desiredTunnel(before, chooseOwnMode(nil, before, gatewayInfo{}), nil)
 		}
 	}
+
 	result, err := r.applyBorrow(ctx, want)
 	if err == nil && peerings.ModeOf(r.consumerPeering) == v1alpha1.TunnelModeTunnel && peerings.RemoteNetwork(before) == nil {
 		err = r.releaseNetwork(ctx) // before the controller assigns aliases
 	}
+
 	switch written := r.consumerPeering; {
 	case err != nil:
 		return "", err
@@ -78,6 +84,7 @@ func (r *joinRun) writePeering(ctx context.Context) (string, error) {
 	case written != before:
 		r.undo = append(r.undo, func(ctx context.Context) error { return r.restoreSpec(ctx, before, written) })
 	}
+
 	return result, nil
 }
 
@@ -93,6 +100,7 @@ func (r *joinRun) writeSettings(ctx context.Context) error {
 	if r.consumerPeering != before {
 		r.steps.OK("consumer: Peering "+r.name, console.Updated)
 	}
+
 	return nil
 }
 
@@ -109,6 +117,7 @@ func (r *joinRun) deletePeering(ctx context.Context, uid types.UID) error {
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.WrapError(r.consumer, "delete Peering "+r.name, err)
 	}
+
 	r.consumerPeering = nil
 	return nil
 }
@@ -137,6 +146,7 @@ func (r *joinRun) storeInvitation(ctx context.Context) (string, error) {
 		}
 		r.steps.Changed = true
 	}
+
 	annotate := func(ctx context.Context, value any) error {
 		return r.patchPeering(ctx, r.consumer, &r.consumerPeering, peerings.ManagerBorrow,
 			mergePatch(value, "metadata", "annotations", v1alpha1.AnnotationInvitation))
@@ -145,10 +155,12 @@ func (r *joinRun) storeInvitation(ctx context.Context) (string, error) {
 		if err := annotate(ctx, r.invitation.ID); err != nil {
 			return "", err
 		}
+
 		var previous any
 		if found {
 			previous = id
 		}
+
 		// The annotation is restored after the Secret, so that the controller reads that again.
 		r.undo = slices.Insert(r.undo, 0, func(ctx context.Context) error {
 			if r.consumerPeering == nil {
@@ -157,6 +169,7 @@ func (r *joinRun) storeInvitation(ctx context.Context) (string, error) {
 			return annotate(ctx, previous)
 		})
 	}
+
 	return "Secret " + v1alpha1.SystemNamespace + "/" + r.api.SecretName + " " + result, nil
 }
 
@@ -171,10 +184,12 @@ func (r *joinRun) createSecret(ctx context.Context) error {
 	want := desiredSecret(r.consumerPeering, nil)
 	want.Name = r.api.SecretName
 	want.Data = map[string][]byte{v1alpha1.InvitationSecretKey: []byte(r.invitation.Encode())}
+
 	created, err := secrets.Create(ctx, want, metav1.CreateOptions{FieldManager: peerings.ManagerBorrow})
 	if err != nil {
 		return err
 	}
+
 	r.undo = append(r.undo, func(ctx context.Context) error {
 		if err := secrets.Delete(ctx, want.Name, *metav1.NewPreconditionDeleteOptions(string(created.UID))); !apierrors.IsNotFound(err) {
 			return cluster.WrapError(r.consumer, "delete Secret "+want.Name, err)
@@ -191,6 +206,7 @@ func (r *joinRun) updateSecret(ctx context.Context) error {
 			metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
 		return err
 	}
+
 	changes := map[string]any{"data": map[string][]byte{v1alpha1.InvitationSecretKey: []byte(r.invitation.Encode())}}
 	if r.hasStaleOwner() {
 		changes["metadata"] = map[string]any{"ownerReferences": nil, "annotations": desiredSecret(r.consumerPeering, nil).Annotations}
@@ -198,6 +214,7 @@ func (r *joinRun) updateSecret(ctx context.Context) error {
 	if err := patch(ctx, mergePatch(changes)); err != nil {
 		return err
 	}
+
 	r.undo = append(r.undo, func(ctx context.Context) error {
 		// A nil slice is encoded as null, which removes the key.
 		err := patch(ctx, mergePatch(r.secret.Data[v1alpha1.InvitationSecretKey], "data", v1alpha1.InvitationSecretKey))
@@ -216,13 +233,16 @@ func (r *joinRun) waitForOutcome(ctx context.Context) (string, error) {
 				return true, nil
 			}
 		}
+
 		if r.result.Answer == "" && needsAnswer(p) {
 			r.printAnswer()
 		}
+
 		reason, _ := r.explainOpen()
 		r.steps.Progress("%s", reason)
 		return false, nil
 	})
+
 	switch status := r.result.Invitation; {
 	case errors.Is(err, context.DeadlineExceeded):
 		reason, action := r.explainOpen()
@@ -233,6 +253,7 @@ func (r *joinRun) waitForOutcome(ctx context.Context) (string, error) {
 	case isRefused(status):
 		return "", console.Problemf("", "the invitation was refused: %s", cmp.Or(status.Message, string(status.State)))
 	}
+
 	return "", nil
 }
 
@@ -253,6 +274,7 @@ func (r *joinRun) explainOpen() (reason, action string) {
 		return cmp.Or(status.Message, "waiting for the provider"),
 			"Check that pods of this cluster reach " + r.api.Server + ", or give another address with --remote-server."
 	}
+
 	return "spillwayd has not read the invitation yet", "Check that spillwayd is running and up to date: " + r.consumer.Ref().ControllerLogs()
 }
 

@@ -30,6 +30,7 @@ func printManifests(w io.Writer, manifests []manifest) error {
 		comment := strings.ReplaceAll(strings.Join(m.comment, "\n"), "\n", "\n# ")
 		documents = append(documents, "# "+comment+"\n"+string(data))
 	}
+
 	_, err := io.WriteString(w, strings.Join(documents, "---\n"))
 	return err
 }
@@ -44,6 +45,7 @@ func peeringManifest(want, existing *v1alpha1.Peering, acceptCIDRs []string) *v1
 	if out.Spec.Tunnel != nil {
 		out.Spec.Tunnel.AcceptedRanges = acceptedCIDRs(existing, acceptCIDRs)
 	}
+
 	switch {
 	case existing == nil:
 	case out.Spec.Share == nil:
@@ -52,6 +54,7 @@ func peeringManifest(want, existing *v1alpha1.Peering, acceptCIDRs []string) *v1
 		out.Spec.API = existing.Spec.API
 		out.Spec.Borrow = existing.Spec.Borrow
 	}
+
 	return out
 }
 
@@ -77,6 +80,7 @@ func (p *peerRun) peerManifests(ctx context.Context) []manifest {
 	if api.Via == v1alpha1.APIViaTunnel {
 		invite = append(invite, "--api-via tunnel")
 	}
+
 	join := p.consumer.Ref().Spillway("join invitation.txt --name", p.name)
 	comment := []string{
 		"Apply this in " + p.consumer.Title() + ".",
@@ -84,9 +88,11 @@ func (p *peerRun) peerManifests(ctx context.Context) []manifest {
 		"  " + p.provider.Ref().Spillway(invite...) + " > invitation.txt",
 		"  " + join + " --dry-run -o yaml",
 	}
+
 	if api.Via == v1alpha1.APIViaTunnel {
 		comment = append(comment, answerComment(join, p.provider.Ref().Spillway("invite", p.consumerName))...)
 	}
+
 	return []manifest{
 		{[]string{"Apply this in " + p.provider.Title() + "."}, peeringManifest(p.desiredProviderPeering(p.consumer.ID), p.providerPeering, nil)},
 		{comment, peeringManifest(p.desiredConsumerPeering(p.provider.ID, api, p.plan.borrow), p.consumerPeering, nil)},

@@ -50,6 +50,7 @@ func checkPriorityClass(name string) error {
 		return console.Usagef("Use a name that kubectl get priorityclasses shows in the provider, or \"\" for the default.",
 			"%s %q cannot be the name of a PriorityClass", flag, name)
 	}
+
 	return nil
 }
 
@@ -83,6 +84,7 @@ func parsePairs(flag, text string) (map[string]string, error) {
 		if strings.TrimSpace(pair) == "" {
 			continue
 		}
+
 		key, value, found := strings.Cut(pair, "=")
 		key = strings.TrimSpace(key)
 		value = strings.TrimSpace(value)
@@ -94,6 +96,7 @@ func parsePairs(flag, text string) (map[string]string, error) {
 		}
 		pairs[key] = value
 	}
+
 	return pairs, nil
 }
 
@@ -103,6 +106,7 @@ func parseLabels(flag, text string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for key, value := range labels {
 		if len(validation.IsValidLabelValue(value)) > 0 {
 			return nil, console.Usagef("Use at most 63 letters, digits, '-', '_' and '.', with a letter or digit at both ends.",
@@ -118,6 +122,7 @@ func parseResources(flag, text string) (corev1.ResourceList, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var unknown, instead []string
 	for _, name := range slices.Sorted(maps.Keys(pairs)) {
 		if right := peerings.CheckResourceName(corev1.ResourceName(name)); right != "" {
@@ -125,9 +130,11 @@ func parseResources(flag, text string) (corev1.ResourceList, error) {
 			instead = append(instead, right+" instead of "+name)
 		}
 	}
+
 	if len(unknown) > 0 {
 		return nil, console.Usagef("Use "+strings.Join(instead, ", and ")+".", "%s: no node has a resource named %s", flag, strings.Join(unknown, " or "))
 	}
+
 	list := corev1.ResourceList{}
 	for name, value := range pairs {
 		amount, err := resource.ParseQuantity(value)
@@ -137,6 +144,7 @@ func parseResources(flag, text string) (corev1.ResourceList, error) {
 		}
 		list[corev1.ResourceName(name)] = amount
 	}
+
 	return list, nil
 }
 

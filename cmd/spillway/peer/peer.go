@@ -59,6 +59,7 @@ func (p *peerRun) finish(term console.Terminal, result Result, err error) error 
 	if err == nil && p.options.printsManifests() {
 		return console.AsFailure(printManifests(term.Out, p.manifests))
 	}
+
 	result.Consumer = cluster.SideOf(p.consumer, p.name)
 	result.Provider = cmp.Or(cluster.SideOf(p.provider, p.consumerName), result.Provider)
 	result.Tunnel = p.tunnelResult()
@@ -73,6 +74,7 @@ func (p *peerRun) finish(term console.Terminal, result Result, err error) error 
 	if err == nil && p.plan != nil {
 		result.Proposal = p.proposal()
 	}
+
 	if p.consumerPeering != nil {
 		for _, node := range p.consumerPeering.Status.Nodes {
 			result.Nodes = append(result.Nodes, node.Name)
@@ -109,6 +111,7 @@ func (p *peerRun) run(ctx context.Context) error {
 	if err := p.open(ctx); err != nil {
 		return err
 	}
+
 	p.steps.Headline("Peering: %s borrows from %s", p.consumer.Context, p.provider.Context)
 	err := p.runSteps(ctx, []step{
 		{"both API servers answer", p.probe},
@@ -123,12 +126,14 @@ func (p *peerRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if p.options.dryRun {
 		p.manifests = p.peerManifests(ctx)
 		p.steps.Headline("Dry run: nothing was changed.")
 		p.printProposal()
 		return nil
 	}
+
 	err = p.runSteps(ctx, []step{
 		{"provider: Peering " + p.consumerName, p.writeShare},
 		{"provider: tenant is ready", p.waitForTenant},
@@ -138,11 +143,13 @@ func (p *peerRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, waitFor := range append(p.waitSteps(), p.reportExchange, p.reportNetworks) {
 		if err := waitFor(ctx); err != nil {
 			return err
 		}
 	}
+
 	p.printSummary("Peered", "Already peered")
 	p.printProposal()
 	return nil
@@ -185,6 +192,7 @@ func (p *peerRun) open(ctx context.Context) (err error) {
 	if p.provider, err = cluster.OpenRemote(ctx, p.options.remote, "provider"); err != nil {
 		return err
 	}
+
 	p.name = p.options.name
 	p.consumerName = p.options.consumerName
 	if p.name == "" {
@@ -199,6 +207,7 @@ func (p *peerRun) open(ctx context.Context) (err error) {
 	if err := peerings.CheckName("--consumer-name", p.consumerName); err != nil {
 		return err
 	}
+
 	return p.checkProviderContext()
 }
 
@@ -280,6 +289,7 @@ func (p *peerRun) checkControllers(ctx context.Context) (string, error) {
 func (p *peerRun) checkExisting(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error {
 		list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 		if err != nil {
@@ -289,12 +299,14 @@ func (p *peerRun) checkExisting(ctx context.Context) (string, error) {
 			p.consumerPeering = peerings.Find(list.Items, p.name)
 			return checkConflict(c, "--name", list.Items, p.name, p.provider.ID)
 		}
+
 		p.providerPeering = peerings.Find(list.Items, p.consumerName)
 		return checkConflict(c, "--consumer-name", list.Items, p.consumerName, p.consumer.ID)
 	})
 	if err != nil {
 		return "", err
 	}
+
 	if err := checkNotRevoked(p.provider, p.providerPeering); err != nil {
 		return "", err
 	}
@@ -307,6 +319,7 @@ func (p *peerRun) checkExisting(ctx context.Context) (string, error) {
 	if err := p.readSecret(ctx, secretName(p.name), false); err != nil {
 		return "", err
 	}
+
 	if p.consumerPeering != nil && p.consumerPeering.Spec.Borrow != nil {
 		return "already peered as " + p.name, nil
 	}
@@ -358,6 +371,7 @@ func (p *peerRun) readSecret(ctx context.Context, name string, inUse bool) error
 			"%s has a Secret %s/%s that is not Spillway's (it lacks the label "+
 				"%s=%s)", p.consumer.Title(), v1alpha1.SystemNamespace, name, cluster.LabelManagedBy, cluster.ManagedBy)
 	}
+
 	p.secret = secret
 	return nil
 }
@@ -381,6 +395,7 @@ func (p *peerRun) waitForTenant(ctx context.Context) (string, error) {
 func (p *peerRun) waitForToken(ctx context.Context, tenant v1alpha1.Tenant) error {
 	tokenCtx, cancel := context.WithTimeout(ctx, tokenTimeout)
 	defer cancel()
+
 	var lastErr error
 	err := wait.PollUntilContextCancel(tokenCtx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		if latest, err := p.provider.Peerings.Get(ctx, p.consumerName, metav1.GetOptions{}); err == nil {
@@ -388,11 +403,13 @@ func (p *peerRun) waitForToken(ctx context.Context, tenant v1alpha1.Tenant) erro
 				tenant = current
 			}
 		}
+
 		var secret *corev1.Secret
 		secret, lastErr = p.provider.Kube.CoreV1().Secrets(tenant.Namespace).Get(ctx, tenant.RenewalSecretName, metav1.GetOptions{})
 		if lastErr != nil && !apierrors.IsNotFound(lastErr) {
 			return false, lastErr
 		}
+
 		p.token = secret.Data[tokenKey]
 		return lastErr == nil && len(p.token) > 0, nil
 	})
@@ -403,6 +420,7 @@ func (p *peerRun) waitForToken(ctx context.Context, tenant v1alpha1.Tenant) erro
 		return cluster.WrapError(p.provider,
 			fmt.Sprintf("read the Secret %s/%s with the credential", tenant.Namespace, tenant.RenewalSecretName), err)
 	}
+
 	return console.Problemf("Check that the provider's controller-manager runs (it fills such Secrets), then try again.",
 		"the Secret %s/%s in %s has no token after %s", tenant.Namespace, tenant.RenewalSecretName, p.provider.Title(), tokenTimeout)
 }
@@ -424,6 +442,7 @@ func (p *peerRun) waitForConditions(ctx context.Context, types []string) error {
 	if err != nil {
 		p.steps.Failed("consumer: " + types[min(shown, len(types)-1)])
 	}
+
 	return err
 }
 
@@ -450,10 +469,12 @@ func (p *peerRun) waitForPeering(ctx context.Context, c *cluster.Cluster, peerin
 			gone = true
 			return true
 		}
+
 		*peering = latest
 		if done() {
 			return true
 		}
+
 		reason, _ := peerings.ExplainNotReady(c.Flags, latest, types)
 		p.steps.Progress("%s", reason)
 		return false
@@ -469,6 +490,7 @@ func (p *peerRun) waitForPeering(ctx context.Context, c *cluster.Cluster, peerin
 		return console.Problemf(action, "the peering is not ready after %s; in %s %s",
 			p.options.timeout.Round(time.Second), c.Title(), reason)
 	}
+
 	return cluster.WrapError(c, "watch Peering "+name, err)
 }
 
@@ -478,11 +500,13 @@ func (p *peerRun) printSummary(changed, unchanged string) {
 	if !p.steps.Changed {
 		summary = unchanged + ", nothing was changed"
 	}
+
 	p.steps.Headline("%s. Pods can run on node %s now. To move those of a Deployment there:\n  %s\nTo let a namespace burst there:\n  %s",
 		summary, v1alpha1.VirtualNodeOf(p.name, p.consumerPeering.Spec.Borrow),
 		p.consumer.Ref().Spillway("migrate deployment/NAME -n NAMESPACE --to", p.name),
 		p.consumer.Ref().Spillway("offload NAMESPACE --when Burst"))
 	p.printTunnelHint()
+
 	for _, conditionType := range []string{v1alpha1.ConditionNodeGuarded, v1alpha1.ConditionPoolsOffered} {
 		if c := peerings.Condition(p.consumerPeering, conditionType); c != nil {
 			p.steps.Note("Warning: %s", c.Message)

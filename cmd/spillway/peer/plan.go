@@ -35,6 +35,7 @@ func checkConflict(c *cluster.Cluster, flag string, existing []v1alpha1.Peering,
 				"the Peering %q of %s is being removed", name, c.Title())
 		}
 	}
+
 	return nil
 }
 
@@ -62,6 +63,7 @@ func desiredShare(existing *v1alpha1.Peering, options peerOptions) *v1alpha1.Sha
 	if options.upTo != nil {
 		share.Resources = merged(share.Resources, options.upTo)
 	}
+
 	if options.nodeSelector != nil {
 		share.NodeSelector = options.nodeSelector
 	}
@@ -74,15 +76,18 @@ func desiredShare(existing *v1alpha1.Peering, options peerOptions) *v1alpha1.Sha
 	if options.ingressClass != nil {
 		share.IngressClassName = *options.ingressClass
 	}
+
 	if options.priorityClass != nil {
 		share.PriorityClassName = *options.priorityClass
 	}
+
 	if options.maxGrace != nil {
 		share.MaxGracePeriodSeconds = nil
 		if *options.maxGrace > 0 {
 			share.MaxGracePeriodSeconds = options.maxGrace
 		}
 	}
+
 	options.terms.apply(share)
 	return share
 }
@@ -99,6 +104,7 @@ func desiredBorrow(existing *v1alpha1.Peering, name string, options peerOptions)
 	if options.nodeLabels != nil {
 		borrow.Labels = options.nodeLabels
 	}
+
 	options.home.applyTo(borrow)
 	return borrow
 }
@@ -140,6 +146,7 @@ func checkNode(ref cluster.KubeconfigRef, existing *v1alpha1.Peering, name strin
 				"the virtual node of Peering %q is called %q, and a node's name cannot be changed", name, old)
 		}
 	}
+
 	if node != nil && node.Labels[v1alpha1.LabelPeer] != name {
 		return console.Problemf("Choose another name with --node-name.",
 			"there is already a node %q, and it is not the virtual node of Peering %q", wanted, name)

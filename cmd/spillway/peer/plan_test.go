@@ -18,6 +18,7 @@ func TestDesiredShare_KeepsUnsetFields(t *testing.T) {
 		Percent: 80, Resources: corev1.ResourceList{"cpu": resource.MustParse("4")}, NodeSelector: map[string]string{"pool": "lend"},
 		IngressClassName: "nginx",
 	}}}
+
 	got := desiredShare(existing, peerOptions{percent: &percent, resources: &corev1.ResourceList{}, podSecurity: &level})
 	want := &v1alpha1.Share{Percent: 50, Resources: corev1.ResourceList{},
 		NodeSelector: map[string]string{"pool": "lend"}, PodSecurity: level,
@@ -40,6 +41,7 @@ func TestDesiredServer(t *testing.T) {
 			Status: v1alpha1.PeeringStatus{Conditions: []metav1.Condition{{Type: v1alpha1.ConditionAuthenticated, Status: status}}},
 		}
 	}
+
 	tests := map[string]struct {
 		existing *v1alpha1.Peering
 		flag     string
@@ -50,6 +52,7 @@ func TestDesiredServer(t *testing.T) {
 		"working one stays":      {existing(metav1.ConditionTrue), "", "https://old"},
 		"broken one is replaced": {existing(metav1.ConditionFalse), "", "https://kubeconfig"},
 	}
+
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			if got := desiredServer(test.existing, peerOptions{remoteServer: test.flag}, "https://kubeconfig"); got != test.want {

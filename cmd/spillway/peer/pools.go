@@ -26,10 +26,12 @@ func (p *peerRun) planPools(ctx context.Context) (string, error) {
 	if len(plan.homeArchs) == 0 {
 		plan.homeArchs = []string{"amd64"} // what most images are built for
 	}
+
 	plan.groups = plan.inventory.Groups(plan.share.NodeSelector, plan.homeArchs)
 	if p.options.upTo != nil {
 		p.options.pools = plan.withLimit(p.options.pools, p.options.upTo)
 	}
+
 	if len(p.options.pools) > 0 {
 		if err := plan.apply(p.options.pools); err != nil {
 			return "", err
@@ -37,11 +39,13 @@ func (p *peerRun) planPools(ctx context.Context) (string, error) {
 		if err := plan.checkNodes(p.name, p.consumerNodes); err != nil && p.consumer != nil {
 			return "", err
 		}
+
 		err := p.forEach(func(c *cluster.Cluster) error { return requireField(ctx, c, "pools", "share", "pools") })
 		if err != nil {
 			return "", err
 		}
 	}
+
 	p.plan = plan
 	for _, pool := range p.poolResults() {
 		if p.consumer == nil {
@@ -50,14 +54,17 @@ func (p *peerRun) planPools(ctx context.Context) (string, error) {
 		}
 		p.steps.DeferNote("%s", pool)
 	}
+
 	findings := slices.Concat(p.reportLimit(), plan.inventory.Check(p.provider.Context, plan.share), p.checkHomeAutoscaler(ctx))
 	if err := p.reportTerms(ctx); err != nil {
 		return "", err
 	}
+
 	findings = append(findings, p.checkRestPool()...)
 	for _, finding := range findings {
 		p.steps.DeferNote("%s", finding)
 	}
+
 	p.findings = append(p.findings, findings...)
 	if len(plan.share.Pools) == 0 {
 		return "none", nil
@@ -77,6 +84,7 @@ func (p *peerRun) checkRestPool() (findings []console.Finding) {
 		findings = append(findings, console.Warn("pools", "Ask the consumer to put pool "+plan.borrow.Pools[0].Name+" first in spec.borrow.pools.",
 			"the consumer's existing virtual node will represent pool %s", first[0].Name))
 	}
+
 	return findings
 }
 
@@ -85,6 +93,7 @@ func (p *peerRun) checkHomeAutoscaler(ctx context.Context) []console.Finding {
 	if p.consumer == nil {
 		return nil
 	}
+
 	virtual := max(1, len(p.plan.borrow.Pools))
 	real := 0
 	for i := range p.consumerNodes {
@@ -102,6 +111,7 @@ func (p *peerRun) checkHomeAutoscaler(ctx context.Context) []console.Finding {
 func requireField(ctx context.Context, c *cluster.Cluster, feature, parent, field string) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	var doc struct {
 		Components struct{ Schemas map[string]map[string]any }
 	}
@@ -109,6 +119,7 @@ func requireField(ctx context.Context, c *cluster.Cluster, feature, parent, fiel
 	if err != nil || json.Unmarshal(data, &doc) != nil {
 		return nil
 	}
+
 	for name, schema := range doc.Components.Schemas {
 		fields, found, _ := unstructured.NestedMap(schema, "properties", "spec", "properties", parent, "properties")
 		if found && strings.HasSuffix(name, "."+v1alpha1.PeeringKind) && fields[field] == nil {

@@ -26,6 +26,7 @@ func (f *peerFlags) parseUpTo(options *peerOptions) (err error) {
 	if options.upTo.Cpu().Sign() <= 0 && options.upTo.Memory().Sign() <= 0 {
 		return console.Usagef("Use a limit like cpu=32 or cpu=32,memory=128Gi.", "--up-to %q allows no cpu or memory", f.upTo)
 	}
+
 	return nil
 }
 
@@ -35,6 +36,7 @@ func (p *poolPlan) withLimit(options []poolOptions, limit corev1.ResourceList) [
 	if !slices.ContainsFunc(options, func(o poolOptions) bool { return o.chosen }) {
 		options = p.adoptOrdinary(options)
 	}
+
 	for i := range options {
 		o := &options[i]
 		growth := p.growthOf(*o)
@@ -44,6 +46,7 @@ func (p *poolPlan) withLimit(options []poolOptions, limit corev1.ResourceList) [
 		o.upTo = limitGrowth(growth, limit)
 		o.nodeSize = merged(nodegroups.Clamp(growth.NodeSize, o.upTo), o.nodeSize)
 	}
+
 	return options
 }
 
@@ -56,6 +59,7 @@ func (p *poolPlan) adoptOrdinary(given []poolOptions) (options []poolOptions) {
 			names = append(names, pool.Name)
 		}
 	}
+
 	proposed := p.proposed()
 	for _, g := range p.groups {
 		isNew := slices.ContainsFunc(proposed, func(o nodegroups.Group) bool { return o.Name == g.Name })
@@ -66,6 +70,7 @@ func (p *poolPlan) adoptOrdinary(given []poolOptions) (options []poolOptions) {
 			names = append(names, g.Name)
 		}
 	}
+
 	for _, name := range names {
 		o := poolOptions{name: name}
 		if i := slices.IndexFunc(given, func(o poolOptions) bool { return o.name == name }); i >= 0 {
@@ -75,6 +80,7 @@ func (p *poolPlan) adoptOrdinary(given []poolOptions) (options []poolOptions) {
 		o.chosen = true
 		options = append(options, o)
 	}
+
 	return append(options, given...)
 }
 
@@ -85,6 +91,7 @@ func (p *poolPlan) growthOf(o poolOptions) *v1alpha1.PoolGrowth {
 	if err != nil {
 		return nil // apply reports it
 	}
+
 	var growth v1alpha1.PoolGrowth
 	if groups := p.groupsOf(pool); len(groups) == 1 && groups[0].Grows != nil {
 		growth = *groups[0].Grows
@@ -92,9 +99,11 @@ func (p *poolPlan) growthOf(o poolOptions) *v1alpha1.PoolGrowth {
 			growth.UpTo = nil
 		}
 	}
+
 	if pool.Grows != nil && (growth.NodeSize == nil || !isClamped(pool.Grows)) {
 		growth.NodeSize = pool.Grows.NodeSize // the user may have corrected it
 	}
+
 	growth.NodeSize = merged(growth.NodeSize, o.nodeSize)
 	if growth.NodeSize.Cpu().IsZero() || growth.NodeSize.Memory().IsZero() {
 		return nil
@@ -115,6 +124,7 @@ func limitGrowth(g *v1alpha1.PoolGrowth, limit corev1.ResourceList) corev1.Resou
 	if limit.Cpu().IsZero() {
 		by = corev1.ResourceMemory
 	}
+
 	nodes := limit.Name(by, resource.DecimalSI).AsApproximateFloat64() / g.NodeSize.Name(by, resource.DecimalSI).AsApproximateFloat64()
 	upTo := corev1.ResourceList{}
 	for name, size := range g.NodeSize {
@@ -127,11 +137,13 @@ func limitGrowth(g *v1alpha1.PoolGrowth, limit corev1.ResourceList) corev1.Resou
 		default:
 			q = *resource.NewQuantity(max(1, int64(n+0.5)), cmp.Or(size.Format, resource.DecimalSI))
 		}
+
 		if most, known := g.UpTo[name]; known && most.Cmp(q) < 0 {
 			q = most
 		}
 		upTo[name] = q
 	}
+
 	return upTo
 }
 

@@ -34,6 +34,7 @@ func (p *poolPlan) apply(options []poolOptions) error {
 	if len(p.borrow.Pools) == 0 && len(before.Pools) > 0 {
 		p.borrow.Pools = []v1alpha1.BorrowedPool{{Name: before.Pools[0].Name}} // what it has borrowed implicitly
 	}
+
 	for _, o := range options {
 		pool, labels, err := p.findPool(o)
 		if err != nil {
@@ -42,11 +43,13 @@ func (p *poolPlan) apply(options []poolOptions) error {
 		if err := p.applyGrowth(&pool, o); err != nil {
 			return err
 		}
+
 		p.setShared(pool)
 		if err := p.setBorrowed(pool, labels, o); err != nil {
 			return err
 		}
 	}
+
 	if p.peered && len(before.Pools) == 0 {
 		p.keepOffering(before)
 	}
@@ -82,6 +85,7 @@ func (p *poolPlan) findPool(o poolOptions) (pool v1alpha1.SharedPool, labels map
 		}
 		return pool, nil, console.Problemf(action, "the provider has no pool %q", o.name)
 	}
+
 	if o.selector != nil {
 		pool.NodeSelector = o.selector
 	}
@@ -127,6 +131,7 @@ func (p *poolPlan) applyGrowth(pool *v1alpha1.SharedPool, o poolOptions) error {
 	if o.upTo == nil && pool.Grows == nil {
 		return console.Problemf("Set its limit too: --pool-up-to "+o.name+":cpu=N,memory=N", "pool %s does not grow", o.name)
 	}
+
 	g := cmp.Or(pool.Grows, &v1alpha1.PoolGrowth{})
 	g.UpTo = merged(g.UpTo, o.upTo)
 	g.NodeSize = merged(g.NodeSize, o.nodeSize)
@@ -142,6 +147,7 @@ func (p *poolPlan) applyGrowth(pool *v1alpha1.SharedPool, o poolOptions) error {
 		}
 		g.NodeSize = merged(nodegroups.Clamp(size, g.UpTo), o.nodeSize)
 	}
+
 	pool.Grows = g
 	return nil
 }
@@ -168,11 +174,13 @@ func (p *poolPlan) setBorrowed(pool v1alpha1.SharedPool, labels map[string]strin
 		i = len(p.borrow.Pools)
 		p.borrow.Pools = append(p.borrow.Pools, v1alpha1.BorrowedPool{Name: pool.Name, Labels: labels, Taints: p.archTaints(pool)})
 	}
+
 	b := &p.borrow.Pools[i]
 	b.Labels = merged(b.Labels, o.nodeLabels)
 	if o.nodeTaints != nil {
 		b.Taints = o.nodeTaints
 	}
+
 	// The taints of both sides follow the same rules.
 	if errs := v1alpha1.ValidatePools([]v1alpha1.SharedPool{linuxPool(restPool, b.Taints)}); len(errs) > 0 {
 		return console.Problemf("", "--pool-node-taints %s: %s", b.Name, errs[0].Message)
@@ -186,6 +194,7 @@ func (p *poolPlan) archTaints(pool v1alpha1.SharedPool) []string {
 	for _, g := range p.groupsOf(pool) {
 		archs = append(archs, g.NodeSelector[corev1.LabelArchStable])
 	}
+
 	if arch := cmp.Or(pool.NodeSelector[corev1.LabelArchStable], p.share.NodeSelector[corev1.LabelArchStable]); arch != "" {
 		archs = []string{arch}
 	}
@@ -202,6 +211,7 @@ func (p *poolPlan) keepOffering(before *v1alpha1.Share) {
 	for _, n := range p.inventory.Offered(p.share) {
 		offered[n.Name] = true
 	}
+
 	lost := slices.DeleteFunc(p.inventory.Offered(before), func(n corev1.Node) bool { return offered[n.Name] })
 	rest := linuxPool(restPool, nil)
 	unknown := len(p.inventory.Nodes) == 0 // the user may not list nodes
@@ -214,6 +224,7 @@ func (p *poolPlan) keepOffering(before *v1alpha1.Share) {
 	if archs := nodegroups.Architectures(lost); len(archs) == 1 {
 		rest.NodeSelector[corev1.LabelArchStable] = archs[0]
 	}
+
 	// Running twins count towards the first pool, so rest goes as far to the front as it can without taking nodes.
 	at := 0
 	for i, pool := range p.share.Pools {
@@ -221,6 +232,7 @@ func (p *poolPlan) keepOffering(before *v1alpha1.Share) {
 			at = i + 1
 		}
 	}
+
 	p.share.Pools = slices.Insert(p.share.Pools, at, rest)
 	p.borrow.Pools = slices.Insert(p.borrow.Pools, 0, v1alpha1.BorrowedPool{Name: rest.Name, Taints: p.archTaints(rest)})
 	p.addedRest = true
@@ -252,6 +264,7 @@ func (p *poolPlan) checkNodes(peering string, nodes []corev1.Node) error {
 				"there is already a node %q, and it is not a virtual node of Peering %q", name, peering)
 		}
 	}
+
 	return nil
 }
 

@@ -78,6 +78,7 @@ func (p *peerRun) poolResults() []PoolResult {
 			results = append(results, r)
 			continue
 		}
+
 		if j := slices.IndexFunc(borrowed, func(b v1alpha1.BorrowedPool) bool { return b.Name == pool.Name }); j >= 0 {
 			r.Node = v1alpha1.PoolNodeOf(p.name, p.plan.borrow, pool.Name)
 			r.NodeLabels = borrowed[j].Labels
@@ -87,6 +88,7 @@ func (p *peerRun) poolResults() []PoolResult {
 		}
 		results = append(results, r)
 	}
+
 	return results
 }
 
@@ -118,10 +120,12 @@ func (p *peerRun) proposal() *Proposal {
 	if len(groups) == 0 || len(p.options.pools) > 0 {
 		return nil
 	}
+
 	proposal := &Proposal{Pools: groups}
 	for _, g := range groups {
 		proposal.Args = append(proposal.Args, poolArgs(g)...)
 	}
+
 	if !p.options.dryRun {
 		proposal.Command = p.peerCommand() + " " + strings.Join(proposal.Args, " ")
 	}
@@ -133,6 +137,7 @@ func (p *peerRun) peerCommand() string {
 	if p.consumer == nil {
 		return p.inviteCommand()
 	}
+
 	args := []string{"peer"}
 	if p.options.name != "" {
 		args = append(args, "--name", p.name)
@@ -160,6 +165,7 @@ func (p *peerRun) printProposal() {
 	if proposal == nil {
 		return
 	}
+
 	p.steps.Headline("%s could share these pools, each as a virtual node:", p.provider.Context)
 	var lines []string
 	cost := ""
@@ -172,13 +178,16 @@ func (p *peerRun) printProposal() {
 		if len(g.Guessed) > 0 {
 			text += " (guessed: " + strings.Join(g.Guessed, ", ") + ")"
 		}
+
 		p.steps.Note("%s", text)
 		lines = append(lines, strings.Join(poolArgs(g), " "))
 	}
+
 	if p.options.dryRun {
 		p.steps.Headline("Add the flags of those that you want%s:\n  %s", cost, strings.Join(lines, " \\\n  "))
 		return
 	}
+
 	p.steps.Headline("Keep the lines of those that you want%s:\n  %s \\\n    %s", cost, p.peerCommand(),
 		strings.Join(lines, " \\\n    "))
 }

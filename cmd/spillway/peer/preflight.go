@@ -28,6 +28,7 @@ type preflightState struct {
 func (p *peerRun) checkSideEffects(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout) // same as install, which lists as many objects
 	defer cancel()
+
 	var home, remote preflightState
 	err := p.forEach(func(c *cluster.Cluster) (err error) {
 		if c == p.provider {
@@ -42,6 +43,7 @@ func (p *peerRun) checkSideEffects(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	p.consumerNodes = home.nodes
 	p.providerNodes = remote.nodes
 	if p.consumer != nil {
@@ -55,10 +57,12 @@ func (p *peerRun) checkSideEffects(ctx context.Context) (string, error) {
 	if p.provider != nil {
 		p.findings = slices.Concat(p.findings, p.proxyURLFindings(), p.invitationFindings())
 	}
+
 	p.findings = append(p.findings, p.loadBalancerFindings(ctx)...)
 	for _, finding := range p.findings {
 		p.steps.DeferNote("%s", finding)
 	}
+
 	if len(p.findings) > 0 {
 		return console.Plural(len(p.findings), "warning"), nil
 	}
@@ -71,21 +75,25 @@ func (p *peerRun) loadBalancerFindings(ctx context.Context) (findings []console.
 	if desiredVia(p.consumerPeering, p.tunnel, p.options.via) != v1alpha1.APIViaTunnel || !p.tunnel.usesTunnel() {
 		return nil
 	}
+
 	home := desiredTunnel(p.consumerPeering, p.tunnel, p.options.endpoints).Endpoints
 	remote := desiredTunnel(p.providerPeering, p.tunnel, p.options.remoteEndpoints).Endpoints
 	check := func(c *cluster.Cluster, own []string, peerIsHidden bool) {
 		if c == nil || len(own) > 0 || !peerIsHidden {
 			return
 		}
+
 		service, err := c.Kube.CoreV1().Services(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.GatewayPrefix+"0", metav1.GetOptions{})
 		if err == nil && service.Spec.Type == corev1.ServiceTypeLoadBalancer {
 			return
 		}
+
 		findings = append(findings, console.Warn("load balancer",
 			"Put a load balancer in front of them, as the Service "+v1alpha1.GatewayPrefix+"0 or as their endpoint.",
 			"if all gateways of %s are replaced at once and cannot reach the peer's, the tunnel stays down until you peer again: "+
 				"with --api-via tunnel, their new addresses pass through it", c.Context))
 	}
+
 	check(p.provider, remote, p.consumer == nil || slices.Contains(home, endpointNone))
 	check(p.consumer, home, slices.Contains(remote, endpointNone))
 	return findings
@@ -119,6 +127,7 @@ func (p *peerRun) invitationFindings() []console.Finding {
 		return []console.Finding{console.Warn("invitation", "Withdraw it: "+p.provider.Ref().Spillway("invite", p.consumerName, "--withdraw"),
 			"%s has an open invitation for %s, whose holder can take over this peering", p.provider.Context, p.consumerName)}
 	}
+
 	return nil
 }
 
@@ -160,9 +169,11 @@ func checkRouteOverlaps(local string, routes []netip.Prefix, remote string, node
 			}
 		}
 	}
+
 	if len(overlaps) == 0 {
 		return nil
 	}
+
 	slices.Sort(overlaps)
 	overlaps = slices.Compact(overlaps)
 	return []console.Finding{console.Warn("ranges",

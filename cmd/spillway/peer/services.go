@@ -28,6 +28,7 @@ func parseServices(text string) ([]string, error) {
 	if strings.TrimSpace(text) == noServices {
 		return out, nil
 	}
+
 	for name := range strings.SplitSeq(text, ",") {
 		name = strings.TrimSpace(name)
 		if name != "*" && len(validation.IsDNS1123Label(name)) > 0 {
@@ -38,6 +39,7 @@ func parseServices(text string) ([]string, error) {
 			out = append(out, name)
 		}
 	}
+
 	return out, nil
 }
 
@@ -82,6 +84,7 @@ func (p *peerRun) reportExchange(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	if len(p.options.services) > 0 && p.tunnel.usesTunnel() {
 		wait, cancel := context.WithTimeout(ctx, min(exchangeTimeout, p.options.timeout/2))
 		defer cancel()
@@ -90,16 +93,19 @@ func (p *peerRun) reportExchange(ctx context.Context) error {
 			return err
 		}
 	}
+
 	findings := p.exchangeFindings()
 	if len(findings) == 0 {
 		p.steps.OK("Services are exchanged", exchange.String())
 		p.steps.Note("To export one: %s", cmp.Or(p.provider, p.consumer).Ref().Spillway("export SERVICE -n NAMESPACE"))
 		return nil
 	}
+
 	p.steps.Warned("the exchange of Services has a problem", exchange.String())
 	for _, finding := range findings {
 		p.steps.Note("%s", finding)
 	}
+
 	p.findings = append(p.findings, findings...)
 	return nil
 }
@@ -117,6 +123,7 @@ func (p *peerRun) exchangeFindings() []console.Finding {
 			findings = append(findings, console.Warn("services", action, "in %s %s", e.cluster.Title(), reason))
 		}
 	}
+
 	return findings
 }
 

@@ -47,15 +47,18 @@ func (f *peerFlags) parseTerms(options *peerOptions) error {
 		}
 		options.terms.trusted = &f.terms.trusted
 	}
+
 	if f.changed("hold-drains") {
 		if f.terms.hold < time.Second || f.terms.hold%time.Second != 0 {
 			return console.Usagef("Use a positive duration in whole seconds, for example 90s or 2h.", "--hold-drains %s is not valid", f.terms.hold)
 		}
 		options.terms.holdSeconds = int64(f.terms.hold / time.Second)
 	}
+
 	if !f.changed("disruption-protection") {
 		return nil
 	}
+
 	for _, value := range []v1alpha1.DisruptionProtection{v1alpha1.DisruptionProtectionGrowingPools, v1alpha1.DisruptionProtectionAll,
 		v1alpha1.DisruptionProtectionJobsOnly, v1alpha1.DisruptionProtectionNone} {
 		if strings.EqualFold(f.terms.protection, string(value)) {
@@ -77,6 +80,7 @@ func (o termOptions) apply(share *v1alpha1.Share) {
 		share.PriorityClassName = ""
 		share.DisruptionProtection = v1alpha1.DisruptionProtectionGrowingPools
 	}
+
 	share.DisruptionProtection = cmp.Or(o.protection, share.DisruptionProtection)
 	if o.holdSeconds > 0 {
 		share.HoldDrainsSeconds = &o.holdSeconds
@@ -94,6 +98,7 @@ func (p *peerRun) reportTerms(ctx context.Context) error {
 	if err == nil {
 		p.terms = describeTerms(p.plan.share, p.providerPeering, p.provider.Context)
 	}
+
 	for _, line := range p.terms {
 		p.steps.DeferNote("%s", line)
 	}
@@ -106,12 +111,14 @@ func describeTerms(share *v1alpha1.Share, existing *v1alpha1.Peering, provider s
 	if existing != nil && existing.Status.Tenant != nil {
 		protection = ptr.Deref(existing.Status.Tenant.Terms, v1alpha1.PodTerms{}).DisruptionProtection
 	}
+
 	var growing []string
 	for _, pool := range share.Pools {
 		if pool.Grows != nil {
 			growing = append(growing, pool.Name)
 		}
 	}
+
 	where := ""
 	switch cmp.Or(share.DisruptionProtection, protection) {
 	case v1alpha1.DisruptionProtectionAll:
@@ -121,12 +128,14 @@ func describeTerms(share *v1alpha1.Share, existing *v1alpha1.Peering, provider s
 			where = "In the pools that grow (" + strings.Join(growing, ", ") + ")"
 		}
 	}
+
 	if share.PriorityClassName == v1alpha1.TrustedPriorityClass {
 		lines = append(lines, "Offloaded pods have priority 0, so the own pods of "+provider+" cannot preempt them, and its autoscaler can add nodes for them.")
 	}
 	if where == "" {
 		return lines
 	}
+
 	hold := time.Duration(ptr.Deref(share.HoldDrainsSeconds, v1alpha1.DefaultHoldDrainsSeconds)) * time.Second
 	return append(lines,
 		fmt.Sprintf("%s, PodDisruptionBudgets, do-not-disrupt and safe-to-evict protect offloaded pods like the own pods of %s.", where, provider),
@@ -143,11 +152,13 @@ func describeShare(share *v1alpha1.Share) string {
 	if len(share.Pools) > 0 {
 		nodes = "the pools' nodes"
 	}
+
 	text := fmt.Sprintf("Shared: %d%% of the free capacity of %s, including devices such as GPUs", cmp.Or(share.Percent, 100), nodes)
 	var caps []string
 	for name, amount := range share.Resources {
 		caps = append(caps, fmt.Sprintf("%s=%s", name, &amount))
 	}
+
 	slices.Sort(caps)
 	if len(caps) == 0 {
 		return text + ". To cap it, use --share-resources."

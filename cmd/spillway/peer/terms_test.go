@@ -31,6 +31,7 @@ func TestTerms(t *testing.T) {
 			if len(row.want) == 0 && got != "" {
 				t.Errorf("%s: %s", name, got)
 			}
+
 			for _, part := range row.want {
 				if !strings.Contains(got, part) {
 					t.Errorf("%s: %q lacks %q", name, got, part)

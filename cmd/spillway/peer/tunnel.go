@@ -59,6 +59,7 @@ func (p *peerRun) decideTunnel(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	p.tunnel = chooseMode(p.options.tunnel, p.consumerPeering, p.providerPeering, consumer, provider)
 	return p.tunnel.String(), checkTunnel(p.tunnel, p.options)
 }
@@ -134,9 +135,11 @@ func (p *peerRun) syncNetworksUntil(ctx context.Context, done func() bool) error
 			}
 			synced = synced && settled
 		}
+
 		if synced && done() {
 			return true, nil
 		}
+
 		c, reason, _ := p.tunnelProblem()
 		p.steps.Progress("%s: %s", c.Role, reason)
 		return false, nil
@@ -144,6 +147,7 @@ func (p *peerRun) syncNetworksUntil(ctx context.Context, done func() bool) error
 	if err == nil || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
+
 	c, reason, action := p.tunnelProblem()
 	return console.Problemf(fmt.Sprintf("%s `%s` checks the path and names the hop that fails.",
 		console.Sentence(action), p.consumer.Ref().SpillwayWithRemote(p.provider.Ref(), "doctor", p.name)),
@@ -169,11 +173,13 @@ func (p *peerRun) watchEnds(ctx context.Context, ends []*tunnelEnd, onChange fun
 		peering *v1alpha1.Peering // nil if deleted
 		err     error
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	events := make(chan event)
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
+
 	send := func(n event) (stop bool) {
 		select {
 		case events <- n:
@@ -182,6 +188,7 @@ func (p *peerRun) watchEnds(ctx context.Context, ends []*tunnelEnd, onChange fun
 			return true
 		}
 	}
+
 	for _, e := range ends {
 		name := (*e.peering).Name
 		group.Go(func() {
@@ -194,6 +201,7 @@ func (p *peerRun) watchEnds(ctx context.Context, ends []*tunnelEnd, onChange fun
 			}
 		})
 	}
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -206,6 +214,7 @@ func (p *peerRun) watchEnds(ctx context.Context, ends []*tunnelEnd, onChange fun
 				return console.Problemf("Run the same command again.",
 					"the Peering %q of %s was deleted while the command was running", (*n.end.peering).Name, n.end.cluster.Title())
 			}
+
 			*n.end.peering = n.peering
 			if done, err := onChange(); done || err != nil {
 				return err
@@ -231,21 +240,25 @@ func (p *peerRun) syncNetwork(ctx context.Context, target, source *tunnelEnd) (s
 	if local == nil || peerings.LocalNetwork(*target.peering) == nil { // which CIDRs are free depends on both networks
 		return true, nil
 	}
+
 	accepted := target.acceptableCIDRs(ctx, local)
 	if slices.Equal(accepted, target.sentAccepted) {
 		accepted = nil
 	}
+
 	if peerings.HasNetworkOf(*target.peering, *source.peering) || equality.Semantic.DeepEqual(target.sentNetwork, local) {
 		if accepted == nil {
 			return true, nil
 		}
 		local = nil
 	}
+
 	name := (*target.peering).Name
 	data, err := peeringclient.NetworkPatch(*target.peering, local, accepted)
 	if err != nil {
 		return false, fmt.Errorf("encode the network of %s: %w", source.cluster.Context, err)
 	}
+
 	got, err := target.cluster.Peerings.Patch(ctx, name, types.MergePatchType, data,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork})
 	switch {
@@ -256,6 +269,7 @@ func (p *peerRun) syncNetwork(ctx context.Context, target, source *tunnelEnd) (s
 	case err != nil:
 		return false, cluster.WrapError(target.cluster, "write the peer's network into Peering "+name, err)
 	}
+
 	p.steps.Changed = true
 	*target.peering = got
 	if local != nil {
@@ -272,10 +286,12 @@ func (p *peerRun) tunnelResult() *TunnelResult {
 	if p.tunnel.reason == "" {
 		return nil
 	}
+
 	j := &TunnelResult{Mode: string(p.tunnel.mode), Why: p.tunnel.reason}
 	if j.Mode == "" {
 		j.Mode = string(v1alpha1.TunnelModeOff)
 	}
+
 	if p.consumerPeering != nil {
 		j.Up = p.tunnel.usesTunnel() && peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionTunnelUp)
 		if j.Up {
@@ -285,5 +301,6 @@ func (p *peerRun) tunnelResult() *TunnelResult {
 			j.Via = string(p.consumerPeering.Spec.API.Via)
 		}
 	}
+
 	return j
 }

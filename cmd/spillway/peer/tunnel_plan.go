@@ -46,6 +46,7 @@ func parseEndpoints(flag string, texts []string) ([]string, error) {
 		return nil, console.Usagef(fmt.Sprintf("Give at most %d, one per gateway slot.", v1alpha1.MaxSlots),
 			"%s is given %d times", flag, len(texts))
 	}
+
 	for _, text := range texts {
 		if !isEndpoint(text) {
 			return nil, console.Usagef(fmt.Sprintf("Give HOST:PORT, for example 203.0.113.7:%d, or none, or auto.", v1alpha1.TunnelPort),
@@ -60,6 +61,7 @@ func isEndpoint(text string) bool {
 	if err != nil {
 		return false
 	}
+
 	number, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || number == 0 {
 		return false
@@ -96,11 +98,13 @@ func chooseMode(requested *v1alpha1.TunnelMode, consumerPeering, providerPeering
 	if requested != nil {
 		return tunnelDecision{*requested, "as requested"}
 	}
+
 	for _, p := range []*v1alpha1.Peering{consumerPeering, providerPeering} {
 		if p != nil && p.Spec.Tunnel != nil {
 			return tunnelDecision{peerings.ModeOf(p), "unchanged"}
 		}
 	}
+
 	for _, side := range []struct {
 		role string
 		gatewayInfo
@@ -112,6 +116,7 @@ func chooseMode(requested *v1alpha1.TunnelMode, consumerPeering, providerPeering
 			return tunnelDecision{"", "no node of the " + side.role + " is a gateway"}
 		}
 	}
+
 	return tunnelDecision{v1alpha1.TunnelModeTunnel, "both clusters have gateways"}
 }
 
@@ -130,6 +135,7 @@ func chooseOwnMode(requested *v1alpha1.TunnelMode, existing *v1alpha1.Peering, o
 	case own.gateways == 0:
 		return tunnelDecision{"", "no node of this cluster is a gateway"}
 	}
+
 	return tunnelDecision{v1alpha1.TunnelModeTunnel, "this cluster has a gateway"}
 }
 
@@ -156,6 +162,7 @@ func desiredVia(existing *v1alpha1.Peering, j tunnelDecision, requested *v1alpha
 	if via == v1alpha1.APIViaTunnel && !j.usesTunnel() {
 		return v1alpha1.APIDirect
 	}
+
 	return via
 }
 
@@ -171,6 +178,7 @@ func checkTunnel(j tunnelDecision, options peerOptions) error {
 	case options.acceptCIDRs != nil:
 		return console.Problemf("Use --tunnel Tunnel, or omit --accept-cidrs.", "there is no tunnel for --accept-cidrs: the tunnel is %s", j)
 	}
+
 	if slices.Contains(options.endpoints, endpointNone) && slices.Contains(options.remoteEndpoints, endpointNone) {
 		return console.Problemf("Give the endpoint of one of them; the other may stay none.",
 			"both endpoints are none, so neither cluster can initiate the tunnel")

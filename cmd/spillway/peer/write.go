@@ -67,6 +67,7 @@ func (p *peerRun) desiredAPI(ctx context.Context) *v1alpha1.APIEndpoint {
 		PeeringName:     p.consumerName,
 		Via:             desiredVia(p.consumerPeering, p.tunnel, p.options.via),
 	}
+
 	if tenant, ready := peerings.TenantOf(p.providerPeering); ready {
 		api.TenantNamespace = tenant.Namespace
 	}
@@ -138,6 +139,7 @@ func (p *peerRun) writeCredential(ctx context.Context) (string, error) {
 	if isSecretUpToDate(p.secret, want) {
 		return console.Unchanged, nil
 	}
+
 	config := applycorev1.Secret(want.Name, want.Namespace).WithLabels(want.Labels).WithAnnotations(want.Annotations).
 		WithData(want.Data).WithType(want.Type)
 	_, err := p.consumer.Kube.CoreV1().Secrets(want.Namespace).Apply(ctx, config,
@@ -145,6 +147,7 @@ func (p *peerRun) writeCredential(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", cluster.WrapError(p.consumer, fmt.Sprintf("write Secret %s/%s", want.Namespace, want.Name), err)
 	}
+
 	p.steps.Changed = true
 	return fmt.Sprintf("Secret %s/%s %s", want.Namespace, want.Name, console.WriteResult(p.secret != nil)), nil
 }
@@ -168,6 +171,7 @@ func (p *peerRun) apply(ctx context.Context, c *cluster.Cluster, manager string,
 	if err != nil {
 		return nil, fmt.Errorf("encode Peering %s: %w", want.Name, err)
 	}
+
 	// Fields without a flag were copied from the existing object, so forcing ownership changes only what the user asked
 	// to change.
 	force := true
@@ -175,6 +179,7 @@ func (p *peerRun) apply(ctx context.Context, c *cluster.Cluster, manager string,
 	if err != nil {
 		return nil, cluster.WrapError(c, "write Peering "+want.Name, err)
 	}
+
 	p.steps.Changed = true
 	if want.Spec.Services != nil {
 		return got, nil
@@ -213,6 +218,7 @@ func encodePeering(p *v1alpha1.Peering) ([]byte, error) {
 	if err != nil || p.Spec.Tunnel == nil || p.Spec.Tunnel.Endpoints == nil || len(p.Spec.Tunnel.Endpoints) > 0 {
 		return data, err
 	}
+
 	var object map[string]any
 	if err := json.Unmarshal(data, &object); err != nil {
 		return nil, err

@@ -48,6 +48,7 @@ func adviseAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 	if p.Spec.API != nil && p.Spec.API.PeeringName != "" {
 		atProvider = p.Spec.API.PeeringName
 	}
+
 	rejoin := "Ask the provider's administrator for a new invitation (`spillway invite " + atProvider + "`), and redeem it: " +
 		ref.Spillway("join FILE --name", p.Name)
 	switch c.Reason {
@@ -72,5 +73,6 @@ func adviseAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 	case v1alpha1.ReasonRotationUnsupported:
 		return "The current credential keeps working, and is rotated once the provider's administrator has run `spillway upgrade`."
 	}
+
 	return ""
 }

@@ -14,10 +14,12 @@ func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) 
 	if advice := adviseAccess(ref, p, c); advice != "" {
 		return advice
 	}
+
 	server := "the peer's API server"
 	if p.Spec.API != nil {
 		server = p.Spec.API.Server
 	}
+
 	switch c.Reason {
 	case v1alpha1.ReasonTenantFailed:
 		return "Fix the problem in the message; spillwayd retries. See also: " + ref.ControllerLogs()
@@ -50,6 +52,7 @@ func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) 
 		}
 		return "Wait a few seconds."
 	}
+
 	if c.Type == v1alpha1.ConditionTunnelUp {
 		return adviseTunnel(ref, p, c)
 	}
@@ -97,6 +100,7 @@ func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 	case v1alpha1.ReasonLargePacketsLost:
 		return "Something on the path drops large packets: raise its MTU, or allow ICMP. " + doctor
 	}
+
 	return doctor
 }
 
@@ -106,20 +110,24 @@ func ExplainNotReady(ref cluster.KubeconfigRef, p *v1alpha1.Peering, types []str
 	if p == nil {
 		return "its Peering was not found", "Run the same command again."
 	}
+
 	for _, conditionType := range types {
 		if IsConditionTrue(p, conditionType) {
 			continue
 		}
+
 		c := Condition(p, conditionType)
 		if c == nil {
 			return fmt.Sprintf("%s is not reported yet: spillwayd has not reconciled the change", conditionType),
 				"Check that spillwayd is running: " + ref.ControllerLogs()
 		}
+
 		message = fmt.Sprintf("%s is %s (%s)", c.Type, c.Status, c.Reason)
 		if c.Message != "" {
 			message += ": " + c.Message
 		}
 		return message, Advise(ref, p, *c)
 	}
+
 	return "all conditions are True", "Run the same command again."
 }

@@ -67,6 +67,7 @@ func List(ctx context.Context, c *cluster.Cluster, name string) ([]v1alpha1.Peer
 	if name == "" {
 		return list.Items, nil
 	}
+
 	found := Find(list.Items, name)
 	if found == nil && len(list.Items) == 0 {
 		return nil, console.Problemf(HowToPeer(c.Ref()), "%s has no Peering %q, and no other Peerings", c.Title(), name)
@@ -128,6 +129,7 @@ func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remot
 	if len(existing) == 0 {
 		return nil, console.Problemf("There is nothing to unpeer.", "%s is not peered with any cluster", home.Title())
 	}
+
 	if name != "" {
 		found := Find(existing, name)
 		if found == nil {
@@ -140,8 +142,10 @@ func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remot
 			return nil, console.Problemf("Omit either the name or the remote context.",
 				"the Peering %q of %s is not with the cluster of context %q", name, home.Title(), remote.Context)
 		}
+
 		return found, nil
 	}
+
 	if remote != nil {
 		if found := findByCluster(existing, remote); found != nil {
 			return found, nil
@@ -151,6 +155,7 @@ func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remot
 				"%s is not peered with the cluster of context %q", home.Title(), remote.Context)
 		}
 	}
+
 	if len(existing) > 1 {
 		return nil, console.Problemf("Name one of: "+Names(existing)+".", "%s is peered with %d clusters", home.Title(), len(existing))
 	}
@@ -172,6 +177,7 @@ func findByCluster(existing []v1alpha1.Peering, remote *cluster.Cluster) *v1alph
 			byCA = append(byCA, p)
 		}
 	}
+
 	switch {
 	case len(byServer) == 1:
 		return byServer[0]

@@ -25,12 +25,14 @@ func TestHiddenServices(t *testing.T) {
 		clusters.Home.Put("/api/v1/namespaces/"+namespace, clustertest.Stored("", namespace, labels, nil))
 		clusters.Home.Put("/api/v1/namespaces/"+namespace+"/services/db", clustertest.Stored(namespace, "db", nil, nil))
 	}
+
 	for namespace, label := range map[string]string{
 		"closed": "", "disabled": v1alpha1.OffloadDisabled, "enabled": v1alpha1.OffloadEnabled,
 		"services": v1alpha1.OffloadServices, "steered": "", "moving": "",
 	} {
 		add(namespace, label)
 	}
+
 	clusters.Home.Put("/apis/spillway.dev/v1alpha1/namespaces/steered/offloadpolicies/all", clustertest.Stored("steered", "all", nil,
 		map[string]any{"spec": map[string]any{"when": "Always"}}))
 	clusters.Home.Put("/apis/spillway.dev/v1alpha1/namespaces/moving/migrations/away",
@@ -40,11 +42,13 @@ func TestHiddenServices(t *testing.T) {
 				map[string]any{"kind": "Deployment", "name": "web", "replicas": 1},
 			}},
 		}))
+
 	home := clusters.Open(t, "home")
 	found, err := peerings.HiddenServices(t.Context(), home, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	isHidden := found.Has
 	var hidden []string
 	for _, namespace := range []string{"closed", "disabled", "enabled", "moving", "services", "steered"} {
@@ -52,12 +56,14 @@ func TestHiddenServices(t *testing.T) {
 			hidden = append(hidden, namespace)
 		}
 	}
+
 	if want := []string{"closed", "disabled"}; !slices.Equal(hidden, want) {
 		t.Errorf("Services are hidden in %v, want %v", hidden, want)
 	}
 	if isHidden("cache", "closed") {
 		t.Error("a nonexistent Service is reported as hidden")
 	}
+
 	for _, permission := range []string{"get namespaces", "get services", "get offloadpolicies", "get migrations"} {
 		clusters.Home.Deny(permission)
 		if isHidden, err := peerings.HiddenServices(t.Context(), home, nil); isHidden != nil || err != nil {
@@ -77,15 +83,18 @@ func TestHiddenServices_Pools(t *testing.T) {
 		clusters.Home.Put("/apis/spillway.dev/v1alpha1/namespaces/"+pool+"/offloadpolicies/all",
 			clustertest.Stored(pool, "all", nil, object{"spec": object{"when": "Always", "peers": []any{peer}}}))
 	}
+
 	var nodes []corev1.Node
 	for _, pool := range []string{"cpu", "gpu"} {
 		nodes = append(nodes, corev1.Node{ObjectMeta: metav1.ObjectMeta{
 			Labels: map[string]string{v1alpha1.LabelPeer: "cloud", v1alpha1.LabelPool: pool}}})
 	}
+
 	cloud := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"},
 		Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: v1alpha1.OpenServicesAllowed}}}
 	targets := peerings.TargetsOf([]v1alpha1.Peering{cloud}, nodes,
 		func(n policy.VirtualNode) bool { return n.Labels[v1alpha1.LabelPool] == "gpu" })
+
 	hidden, err := peerings.HiddenServices(t.Context(), clusters.Open(t, "home"), targets)
 	if err != nil {
 		t.Fatal(err)
@@ -102,12 +111,14 @@ func TestHiddenServices_Transfers(t *testing.T) {
 		clusters.Home.Put("/api/v1/namespaces/"+namespace, clustertest.Stored("", namespace, nil, nil))
 		clusters.Home.Put("/api/v1/namespaces/"+namespace+"/services/db", clustertest.Stored(namespace, "db", nil, nil))
 	}
+
 	in := func(namespace string) func(*v1alpha1.VolumeTransfer) {
 		return func(t *v1alpha1.VolumeTransfer) {
 			t.Name = namespace
 			t.Spec.Namespace = namespace
 		}
 	}
+
 	clusters.Home.PutTransfer(t, clustertest.Transferred(clustertest.Copying, in("copying")))
 	clusters.Home.PutTransfer(t, clustertest.Transferred(clustertest.Homeward, in("back")))
 	clusters.Home.PutYAML(t, "/api/v1/persistentvolumes/pv-0", `
@@ -115,6 +126,7 @@ metadata:
   name: pv-0
   labels: {spillway.dev/peer: cloud}
   annotations: {spillway.dev/transferred-by: released, `+v1alpha1.AnnotationOriginNamespace+`: moved}`)
+
 	expectHidden := func(peer string, want ...string) {
 		t.Helper()
 		peering := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: peer},
@@ -123,11 +135,13 @@ metadata:
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got := slices.DeleteFunc([]string{"back", "copying", "moved"}, func(namespace string) bool { return !hidden.Has("db", namespace) })
 		if !slices.Equal(got, want) {
 			t.Errorf("hidden from %s in %v, want %v", peer, got, want)
 		}
 	}
+
 	expectHidden("cloud", "back")
 	expectHidden("edge", "back", "copying", "moved")
 	clusters.Home.Deny("get volumetransfers", "get persistentvolumes")

@@ -43,19 +43,23 @@ func ListMetadata(ctx context.Context, c *cluster.Cluster, kind residency.Kind, 
 		} else if namespace != "" {
 			request.Namespace(namespace)
 		}
+
 		data, err := request.Do(ctx).Raw()
 		if err != nil {
 			return nil, err
 		}
+
 		var list metav1.PartialObjectMetadataList
 		if err := json.Unmarshal(data, &list); err != nil {
 			return nil, err
 		}
+
 		for _, item := range list.Items {
 			item.ManagedFields = nil
 			delete(item.Annotations, corev1.LastAppliedConfigAnnotation)
 			items = append(items, item)
 		}
+
 		token = list.Continue
 		if token == "" {
 			return items, nil
@@ -78,15 +82,18 @@ func ReadRestrictions(ctx context.Context, c *cluster.Cluster, namespace string)
 		} else if err != nil {
 			return r, cluster.WrapError(c, "list "+string(kind)+"s", err)
 		}
+
 		if kind == residency.Namespace {
 			r.Namespaces = items
 		}
+
 		for i := range items {
 			for _, m := range residency.Lint(kind, &items[i]) {
 				r.Mistakes = append(r.Mistakes, newMistake(c.Ref(), kind, &items[i], m))
 			}
 		}
 	}
+
 	return r, nil
 }
 
@@ -99,6 +106,7 @@ func newMistake(ref cluster.KubeconfigRef, kind residency.Kind, o metav1.Object,
 		subject = o.GetNamespace() + "/" + o.GetName()
 		command = append([]string{"-n", namespace}, command...)
 	}
+
 	action := "`" + ref.Kubectl(command...) + "` makes it a valid restriction."
 	if strings.HasSuffix(m.Change, "-") {
 		action = "Set the intended key. Then `" + ref.Kubectl(command...) + "` removes this one."
@@ -120,5 +128,6 @@ func CheckResourceName(name corev1.ResourceName) string {
 	case strings.Contains(lower, "gpu"):
 		return "a name such as nvidia.com/gpu"
 	}
+
 	return "cpu, memory, pods, storage, ephemeral-storage, hugepages-SIZE, or an extended resource such as nvidia.com/gpu"
 }

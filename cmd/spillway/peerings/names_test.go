@@ -24,6 +24,7 @@ func TestNameFromContext(t *testing.T) {
 			}
 		})
 	}
+
 	long := strings.Repeat("x", 50)
 	if NameFromContext(long+"a") == NameFromContext(long+"b") || NameFromContext("a"+long) == NameFromContext("b"+long) {
 		t.Error("two long contexts got the same name")

@@ -20,6 +20,7 @@ func TestPick_UnreachableRemoteWithSharedCA(t *testing.T) {
 			Spec:       v1alpha1.PeeringSpec{API: &v1alpha1.APIEndpoint{Server: "https://" + name, CABundle: ca}},
 		})
 	}
+
 	if got, err := Pick(&cluster.Cluster{}, existing, "", &cluster.Cluster{Server: "https://two", CABundle: ca}); err != nil ||
 		got.Name != "two" {
 		t.Errorf("with a known server: %v, %v", got, err)

@@ -19,6 +19,7 @@ func TestRestrict(t *testing.T) {
 		clustertest.Stored("shop", "keys", map[string]any{v1alpha1.LabelOffload: v1alpha1.OffloadDisabled}, nil))
 	clusters.Home.Put("/api/v1/namespaces/shop/secrets/pull", clustertest.Stored("shop", "pull", nil, nil))
 	home := clusters.Open(t, "home")
+
 	kept := func(secret string) bool {
 		set, err := peerings.Restrict(t.Context(), home, policy.Set{}, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}, nil)
 		if err != nil {
@@ -29,6 +30,7 @@ func TestRestrict(t *testing.T) {
 	if !kept("keys") || kept("pull") {
 		t.Error("only the labelled Secret keeps a pod at home")
 	}
+
 	clusters.Home.Deny("get secrets")
 	if kept("keys") {
 		t.Error("a Secret that may not be listed keeps a pod at home")
@@ -44,11 +46,13 @@ func TestHiddenServices_ByPeer(t *testing.T) {
 			peer = "cloud"
 			namespace["metadata"].(map[string]any)["annotations"] = map[string]any{v1alpha1.AnnotationPeerSelector: "region=eu"}
 		}
+
 		clusters.Home.Put("/api/v1/namespaces/"+name, namespace)
 		clusters.Home.Put("/api/v1/namespaces/"+name+"/services/db", clustertest.Stored(name, "db", nil, nil))
 		clusters.Home.Put("/apis/spillway.dev/v1alpha1/namespaces/"+name+"/offloadpolicies/all", clustertest.Stored(name, "all", nil,
 			map[string]any{"spec": map[string]any{"peers": []any{map[string]any{"name": peer}}}}))
 	}
+
 	for open, want := range map[v1alpha1.OpenServices]map[string]string{
 		v1alpha1.OpenServicesAllowed: {"for-cloud": "", "for-edge": "with other peers only", "eu-only": "may not use peer cloud"},
 		v1alpha1.OpenServicesAll:     {"for-cloud": "", "for-edge": "", "eu-only": "may not use peer cloud"},
@@ -60,6 +64,7 @@ func TestHiddenServices_ByPeer(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for namespace, reason := range want {
 				if hidden.Has("db", namespace) != (reason != "") || !strings.Contains(hidden.Reason(namespace), reason) {
 					t.Errorf("%s, namespace %s: hidden %t because %q, want %q", open, namespace, hidden.Has("db", namespace),

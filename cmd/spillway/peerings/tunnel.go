@@ -16,6 +16,7 @@ func SummarizePaths(p *v1alpha1.Peering) string {
 	if p == nil || p.Status.Tunnel == nil {
 		return ""
 	}
+
 	var up int
 	var parts []string
 	for i := range p.Status.Tunnel.Paths {
@@ -23,6 +24,7 @@ func SummarizePaths(p *v1alpha1.Peering) string {
 		if !path.Up {
 			continue
 		}
+
 		up++
 		if up > 1 {
 			continue
@@ -37,6 +39,7 @@ func SummarizePaths(p *v1alpha1.Peering) string {
 			parts = append(parts, "over "+path.Transport)
 		}
 	}
+
 	if up > 1 {
 		parts = append(parts, console.Plural(up, "path"))
 	}
@@ -53,6 +56,7 @@ func gatewayPort(p *v1alpha1.Peering) string {
 	if p.Spec.Tunnel != nil && p.Spec.Tunnel.Remote != nil {
 		slots = append(slots, p.Spec.Tunnel.Remote.Gateways...)
 	}
+
 	for _, slot := range slots {
 		for _, endpoint := range slot.Endpoints {
 			if _, port, err := net.SplitHostPort(endpoint); err == nil {

@@ -24,6 +24,7 @@ func readCiliumConfig(ctx context.Context, client kubernetes.Interface) (ciliumC
 	if !apierrors.IsNotFound(err) {
 		return ciliumConfig{config}, err
 	}
+
 	list, listErr := client.CoreV1().ConfigMaps(metav1.NamespaceAll).List(ctx,
 		metav1.ListOptions{FieldSelector: "metadata.name=" + ciliumConfigName})
 	switch {
@@ -53,6 +54,7 @@ func (c ciliumConfig) obstacle() Obstacle {
 	if iptablesMasquerade || !replacesKubeProxy || c.flag("enable-host-legacy-routing", false) {
 		return Obstacle{}
 	}
+
 	return Obstacle{
 		"Cilium's eBPF host routing bypasses the host's netfilter rules, which the tunnel needs",
 		fmt.Sprintf("Set bpf.hostLegacyRouting=true in Cilium's Helm values (enable-host-legacy-routing in ConfigMap %s/%s), and restart its DaemonSet.",

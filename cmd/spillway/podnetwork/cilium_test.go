@@ -39,6 +39,7 @@ func TestFind_CiliumHostRouting(t *testing.T) {
 				key, value, _ := strings.Cut(flag, "=")
 				config.Data[key] = value
 			}
+
 			got, err := Find(t.Context(), &cluster.Cluster{Kube: fake.NewClientset(config)}, strings.Fields(row.daemonSets))
 			if err != nil || strings.Contains(got.Fix, row.namespace+"/cilium-config") != row.want {
 				t.Errorf("Find() = %+v, %v; want an obstacle: %t", got, err, row.want)

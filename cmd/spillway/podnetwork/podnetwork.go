@@ -101,6 +101,7 @@ func Find(ctx context.Context, c *cluster.Cluster, daemonSets []string) (Obstacl
 		if p.obstacle == nil || !slices.ContainsFunc(daemonSets, p.matches) {
 			continue
 		}
+
 		found, err := p.obstacle(ctx, c)
 		if found.Message != "" {
 			return found, nil
@@ -109,6 +110,7 @@ func Find(ctx context.Context, c *cluster.Cluster, daemonSets []string) (Obstacl
 			errs = append(errs, err)
 		}
 	}
+
 	return Obstacle{}, errors.Join(errs...)
 }
 
@@ -119,10 +121,12 @@ func calicoObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 			BPFEnabled bool `json:"bpfEnabled"`
 		} `json:"spec"`
 	}
+
 	if err := getJSON(ctx, c.Kube, "/apis/crd.projectcalico.org/v1/felixconfigurations/default", &felix); err != nil ||
 		!felix.Spec.BPFEnabled {
 		return Obstacle{}, err
 	}
+
 	return Obstacle{
 		"Calico's eBPF data plane bypasses the host's netfilter rules, which the tunnel needs",
 		"Use its standard data plane: " +
@@ -145,10 +149,12 @@ func ovnObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 			} `json:"defaultNetwork"`
 		} `json:"spec"`
 	}
+
 	if err := getJSON(ctx, c.Kube, "/apis/operator.openshift.io/v1/networks/cluster", &network); err != nil ||
 		network.Spec.DefaultNetwork.OVN.Gateway.ViaHost {
 		return Obstacle{}, err
 	}
+
 	return Obstacle{
 		"OVN-Kubernetes bypasses the host's netfilter rules, which the tunnel needs",
 		"Route pod traffic through the host: " + c.Flags.Kubectl("patch networks.operator.openshift.io cluster --type merge -p",

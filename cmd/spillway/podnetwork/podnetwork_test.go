@@ -20,6 +20,7 @@ func TestFind(t *testing.T) {
 		felix  = "/apis/crd.projectcalico.org/v1/felixconfigurations/default"
 		ovn    = "/apis/operator.openshift.io/v1/networks/cluster"
 	)
+
 	for name, row := range map[string]struct {
 		daemonSets, path, response string
 		status                     int
@@ -51,10 +52,12 @@ func TestFind(t *testing.T) {
 				_, _ = io.WriteString(w, row.response) // a failed write fails the assertions below
 			}))
 			defer server.Close()
+
 			client, err := kubernetes.NewForConfig(&rest.Config{Host: server.URL})
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got, err := Find(t.Context(), &cluster.Cluster{Kube: client}, strings.Fields("kube-proxy "+row.daemonSets))
 			if err != nil {
 				t.Fatal(err)

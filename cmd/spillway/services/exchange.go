@@ -31,6 +31,7 @@ func List(ctx context.Context, c *cluster.Cluster) (*Objects, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	imports, err := client.ServiceImports(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelExchange})
 	if apierrors.IsNotFound(err) {
 		return &Objects{}, nil
@@ -38,6 +39,7 @@ func List(ctx context.Context, c *cluster.Cluster) (*Objects, error) {
 	if err != nil {
 		return nil, cluster.WrapError(c, "list ServiceImports", err)
 	}
+
 	exports, err := client.ServiceExports(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, cluster.WrapError(c, "list ServiceExports", err)
@@ -72,15 +74,18 @@ func Summarize(p *v1alpha1.Peering, objects *Objects) *Exchange {
 	if p == nil || p.Spec.Services == nil {
 		return nil
 	}
+
 	e := &Exchange{Namespaces: p.Spec.Services.Namespaces, Exchanged: peerings.IsConditionTrue(p, v1alpha1.ConditionServicesExchanged)}
 	if objects == nil {
 		return e
 	}
+
 	e.Imports = []string{}
 	e.Exports = []string{}
 	for _, i := range objects.ImportsFrom(p) {
 		e.Imports = append(e.Imports, i.Namespace+"/"+i.Name)
 	}
+
 	for _, export := range objects.Exports {
 		if clusterset.IncludesNamespace(e.Namespaces, export.Namespace) &&
 			clusterset.IsExportedTo(export.Annotations[v1alpha1.AnnotationExportTo], p.Name) {
@@ -100,9 +105,11 @@ func (e *Exchange) String() string {
 	case len(e.Namespaces) == 1:
 		text = "namespace " + e.Namespaces[0]
 	}
+
 	if e.Imports == nil {
 		return text
 	}
+
 	count := func(names []string, noun string) string {
 		if len(names) == 0 {
 			return console.Plural(0, noun)
@@ -131,9 +138,11 @@ func (o *Objects) Problems() []Problem {
 			all = append(all, Problem{kind, object.Namespace, object.Name, c.Type, string(c.Status), c.Reason, c.Message})
 		}
 	}
+
 	for _, export := range o.Exports {
 		add(mcs.ServiceExportKindName, export.ObjectMeta, export.Status.Conditions)
 	}
+
 	for _, i := range o.Imports {
 		add(mcs.ServiceImportKindName, i.ObjectMeta, i.Status.Conditions)
 	}

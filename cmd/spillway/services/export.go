@@ -103,6 +103,7 @@ func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Com
 		}
 		return nil
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		opts.service = strings.TrimPrefix(strings.TrimPrefix(args[0], "service/"), "svc/")
 		if err := console.CheckFormat(opts.format, console.FormatJSON, console.FormatYAML); err != nil {
@@ -112,6 +113,7 @@ func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Com
 		out := &Result{Command: cmd.Name()}
 		return console.FinishChange(term, s, opts.format, out, runExport(cmd.Context(), s, *opts, out))
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &opts.local, nil)
@@ -123,6 +125,7 @@ func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Com
 func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *Result) error {
 	ctx, cancel := context.WithTimeout(ctx, opts.timeout+4*cluster.RequestTimeout)
 	defer cancel()
+
 	c, namespace, err := cluster.OpenWithNamespace(opts.local, opts.namespace)
 	if err != nil {
 		return err
@@ -130,10 +133,12 @@ func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *R
 	if err := cluster.ProbeStep(ctx, c, s); err != nil {
 		return err
 	}
+
 	client, err := mcsclient.NewForConfig(c.Config)
 	if err != nil {
 		return err
 	}
+
 	out.Namespace = namespace
 	out.Service = opts.service
 	exports := client.ServiceExports(namespace)
@@ -147,6 +152,7 @@ func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *R
 	if err := checkPeers(ctx, c, s, opts.to, out); err != nil {
 		return err
 	}
+
 	var updated string
 	err = s.Run("ServiceExport", func() (result string, err error) {
 		result, updated, err = export(ctx, c, s, exports, opts)
@@ -155,10 +161,12 @@ func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *R
 	if err != nil {
 		return err
 	}
+
 	out.Name = exchanged.Domain(namespace, opts.service)
 	if opts.timeout <= 0 {
 		return nil
 	}
+
 	var conditions []metav1.Condition
 	err = s.Run("peers have received it", func() (string, error) {
 		if conditions, err = waitForExport(ctx, exports, opts, updated); err != nil {
@@ -167,6 +175,7 @@ func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *R
 		out.Message = meta.FindStatusCondition(conditions, string(mcs.ServiceExportConditionReady)).Message
 		return out.Message, nil
 	})
+
 	for _, fault := range faults(withoutReady(conditions)) {
 		out.warn(s, fault.Message)
 	}
@@ -186,6 +195,7 @@ func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names
 	if len(names) == 0 {
 		return nil
 	}
+
 	list, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
 	if err != nil {
 		return cluster.WrapError(c, "list Peerings", err)
@@ -194,6 +204,7 @@ func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names
 		out.warn(s, "the names in --to were not checked, because you may not list Peerings")
 		return nil
 	}
+
 	for _, name := range names {
 		switch {
 		case peerings.Find(list.Items, strings.TrimSpace(name)) != nil:
@@ -203,6 +214,7 @@ func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names
 			return console.Problemf("Its peers are: "+peerings.Names(list.Items), "--to %q names no peer of %s", name, c.Title())
 		}
 	}
+
 	return nil
 }
 
@@ -237,6 +249,7 @@ func export(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports m
 	if err != nil {
 		return "", "", cluster.WrapError(c, "write ServiceExport "+opts.service, err)
 	}
+
 	s.Changed = true
 	return console.WriteResult(updated != ""), updated, nil
 }

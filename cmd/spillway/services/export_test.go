@@ -32,6 +32,7 @@ func TestWaitForExport_IgnoresStaleStatus(t *testing.T) {
 			Conditions: []metav1.Condition{{Type: string(mcs.ServiceExportConditionReady), Status: ready, Message: message}},
 		}}
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		old := revision("1", metav1.ConditionTrue, "exported to cloud")
 		opts := exportOptions{timeout: time.Minute}

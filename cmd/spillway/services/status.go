@@ -74,6 +74,7 @@ the peers it is exported to, and conflicts between exports of the same name.`,
 			if err := console.CheckFormat(format, console.FormatJSON, console.FormatYAML); err != nil {
 				return err
 			}
+
 			overview, err := gather(cmd.Context(), ref, namespace)
 			if err != nil {
 				return console.AsFailure(err)
@@ -84,6 +85,7 @@ the peers it is exported to, and conflicts between exports of the same name.`,
 			return overview.print(term.Out)
 		},
 	}
+
 	cmd.Flags().SortFlags = false
 	cluster.AddFlags(cmd.Flags(), &ref, nil)
 	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "only this namespace (default: all)")
@@ -94,6 +96,7 @@ the peers it is exported to, and conflicts between exports of the same name.`,
 func gather(ctx context.Context, ref cluster.KubeconfigRef, namespace string) (Overview, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
+
 	c, err := cluster.Open(ref, "cluster")
 	if err != nil {
 		return Overview{}, err
@@ -101,14 +104,17 @@ func gather(ctx context.Context, ref cluster.KubeconfigRef, namespace string) (O
 	if err := cluster.Probe(ctx, c); err != nil {
 		return Overview{}, err
 	}
+
 	client, err := mcsclient.NewForConfig(c.Config)
 	if err != nil {
 		return Overview{}, err
 	}
+
 	clusters, err := exchanged.Read(ctx, c)
 	if err != nil {
 		return Overview{}, err
 	}
+
 	note := shadowedPeeringHint(c.Flags, clusters.Peerings)
 	exports, err := client.ServiceExports(namespace).List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {
@@ -119,14 +125,17 @@ func gather(ctx context.Context, ref cluster.KubeconfigRef, namespace string) (O
 	if err != nil {
 		return Overview{}, cluster.WrapError(c, "list ServiceExports", err)
 	}
+
 	imports, err := client.ServiceImports(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return Overview{}, cluster.WrapError(c, "list ServiceImports", err)
 	}
+
 	endpoints, err := c.Kube.DiscoveryV1().EndpointSlices(namespace).List(ctx, metav1.ListOptions{LabelSelector: mcs.LabelSourceCluster})
 	if err != nil {
 		return Overview{}, cluster.WrapError(c, "list EndpointSlices", err)
 	}
+
 	return Overview{Context: c.Context, Services: BuildRows(exports.Items, imports.Items, endpoints.Items, clusters),
 		Note: note, flags: c.Flags}, nil
 }
@@ -142,6 +151,7 @@ func BuildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoin
 		}
 		return all[key]
 	}
+
 	for i := range imports {
 		r := rowFor(imports[i].ObjectMeta)
 		r.Type = string(imports[i].Spec.Type)
@@ -152,6 +162,7 @@ func BuildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoin
 		}
 		r.addProblems(imports[i].Status.Conditions)
 	}
+
 	for _, s := range endpoints {
 		r := all[s.Namespace+"/"+s.Labels[mcs.LabelServiceName]]
 		if r == nil || r.Ready == nil {
@@ -159,6 +170,7 @@ func BuildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoin
 		}
 		r.Ready[clusters.NameOf(s.Labels[mcs.LabelSourceCluster])] += clusterset.CountReady([]*discoveryv1.EndpointSlice{&s})
 	}
+
 	for i := range exports {
 		r := rowFor(exports[i].ObjectMeta)
 		conditions := exports[i].Status.Conditions
@@ -168,10 +180,12 @@ func BuildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoin
 		}
 		r.addProblems(withoutReady(conditions))
 	}
+
 	out := []Row{}
 	for _, r := range all {
 		out = append(out, *r)
 	}
+
 	slices.SortFunc(out, func(a, b Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 	return out
 }
@@ -203,6 +217,7 @@ func (o Overview) printServices(w io.Writer) error {
 		_, err := fmt.Fprintln(w, "No Service is exported or imported. To export one: "+o.flags.Spillway("export SERVICE -n NAMESPACE"))
 		return err
 	}
+
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "NAMESPACE\tSERVICE\tADDRESS\tREADY ENDPOINTS\tEXPORT")
 	for _, r := range o.Services {
@@ -210,16 +225,20 @@ func (o Overview) printServices(w io.Writer) error {
 		if r.Type == string(mcs.Headless) {
 			address = corev1.ClusterIPNone
 		}
+
 		var ready []string
 		for _, name := range slices.Sorted(maps.Keys(r.Ready)) {
 			ready = append(ready, fmt.Sprintf("%s %d", name, r.Ready[name]))
 		}
+
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", r.Namespace, r.Name, console.OrDash(address),
 			console.OrDash(strings.Join(ready, ", ")), console.OrDash(r.Exported))
 	}
+
 	if err := table.Flush(); err != nil {
 		return err
 	}
+
 	for _, r := range o.Services {
 		for _, t := range r.Problems {
 			if _, err := fmt.Fprintf(w, "\n%s/%s: %s\n", r.Namespace, r.Name, console.Sentence(t)); err != nil {

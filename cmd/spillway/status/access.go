@@ -33,14 +33,17 @@ func (r *PeeringRow) addAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, n
 		r.Credential = p.Status.Credential.DeepCopy()
 		r.Credential.Invitation = peerings.InvitationAt(r.Credential.Invitation, now)
 	}
+
 	r.Access = newAccessRow(p, now)
 	if r.Access == nil {
 		return
 	}
+
 	r.Notes = append(r.Notes, r.Access.notes(ref, p)...)
 	if r.Access.State == accessGranted || p.Spec.Borrow != nil {
 		return
 	}
+
 	// The tunnel and the exchange of Services cannot work without a tenant, so only the cause is reported.
 	switch c := peerings.Condition(p, v1alpha1.ConditionTenantReady); {
 	case c == nil:
@@ -62,12 +65,14 @@ func newAccessRow(p *v1alpha1.Peering, now time.Time) *accessRow {
 	if p.Spec.Share == nil {
 		return nil
 	}
+
 	a := &accessRow{State: accessGranted, Invitation: peerings.InvitationAt(p.Status.Invitation, now),
 		ClusterIDUnverified: metav1.HasAnnotation(p.ObjectMeta, v1alpha1.AnnotationClusterIDUnverified)}
 	if tenant := p.Status.Tenant; tenant != nil && tenant.JoinTime != nil {
 		a.JoinTime = tenant.JoinTime
 		a.CredentialIssueTime = tenant.CredentialIssueTime
 	}
+
 	switch {
 	case p.Spec.IsRevoked():
 		a.State = v1alpha1.ReasonRevoked
@@ -76,6 +81,7 @@ func newAccessRow(p *v1alpha1.Peering, now time.Time) *accessRow {
 	case a.JoinTime == nil:
 		return nil
 	}
+
 	return a
 }
 
@@ -89,6 +95,7 @@ func (a *accessRow) notes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note
 				ref.Kubectl("annotate peering", p.Name, v1alpha1.AnnotationClusterIDUnverified+"-"),
 		})
 	}
+
 	if i := a.Invitation; i != nil && i.State == v1alpha1.InvitationRefused && a.State != v1alpha1.ReasonRevoked {
 		out = append(out, note{Message: "the latest invitation was refused: " + i.Message})
 	}
@@ -107,6 +114,7 @@ func (o Overview) printAccess(w io.Writer, now time.Time) error {
 			providers += fmt.Sprintf("%s\t%s\n", r.Name, formatAge(c.IssueTime, now, ""))
 		}
 	}
+
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	if tenants != "" {
 		fmt.Fprint(table, "\nTENANT\tACCESS\tJOINED\tCREDENTIAL AGE\tINVITATION\n", tenants)

@@ -18,6 +18,7 @@ func accessCases() map[string]func(*v1alpha1.Peering) {
 		t := clustertest.Ago(d)
 		return &t
 	}
+
 	fail := func(p *v1alpha1.Peering, reason string, types ...string) {
 		p.Status.Conditions = nil
 		for _, conditionType := range append(types, v1alpha1.ConditionReady) {
@@ -25,6 +26,7 @@ func accessCases() map[string]func(*v1alpha1.Peering) {
 				metav1.Condition{Type: conditionType, Status: metav1.ConditionFalse, Reason: reason, Message: "the message"})
 		}
 	}
+
 	invited := func(expired time.Duration) func(*v1alpha1.Peering) {
 		return func(p *v1alpha1.Peering) {
 			p.Spec.ClusterID = ""
@@ -32,6 +34,7 @@ func accessCases() map[string]func(*v1alpha1.Peering) {
 			fail(p, v1alpha1.ReasonNotJoined, v1alpha1.ConditionTenantReady)
 		}
 	}
+
 	tenant := &v1alpha1.Tenant{JoinTime: ago(40 * 24 * time.Hour), CredentialIssueTime: ago(10 * 24 * time.Hour)}
 	return map[string]func(*v1alpha1.Peering){
 		"an older provider": func(p *v1alpha1.Peering) { p.Status.Tenant = &v1alpha1.Tenant{} },
@@ -82,6 +85,7 @@ func TestAccess(t *testing.T) {
 		p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue},
 			{Type: v1alpha1.ConditionTenantReady, Status: metav1.ConditionTrue}}
 		change(p)
+
 		row := newPeeringRow(cluster.KubeconfigRef{}, p, nil, nil, nil)
 		row.addAccess(cluster.KubeconfigRef{}, p, now)
 		o := Overview{ControllerAlive: true, Peerings: []PeeringRow{row}}
@@ -89,13 +93,16 @@ func TestAccess(t *testing.T) {
 		if err := o.printAccess(&text, now); err != nil {
 			t.Fatal(err)
 		}
+
 		printProblems(&text, PeeringRow{Name: row.Name, Notes: row.Notes}.problems(cluster.KubeconfigRef{}))
 		for _, problem := range row.Troubles {
 			text.WriteString("problem: " + problem.Condition + " " + problem.Reason + "\n")
 		}
+
 		if reason, _ := o.notReadyReason(); reason != "" {
 			text.WriteString("--wait: " + reason + "\n")
 		}
+
 		o.named = true
 		if reason, _ := o.notReadyReason(); reason != "" {
 			text.WriteString("--wait NAME: " + reason + "\n")

@@ -19,6 +19,7 @@ func (o *Overview) addExchange(selected []v1alpha1.Peering, objects *services.Ob
 	if !exchangesServices(selected) {
 		return
 	}
+
 	var names []string
 	for i := range selected {
 		if e := services.Summarize(&selected[i], objects); e != nil {
@@ -26,6 +27,7 @@ func (o *Overview) addExchange(selected []v1alpha1.Peering, objects *services.Ob
 			names = slices.Concat(names, e.Imports, e.Exports)
 		}
 	}
+
 	if objects != nil {
 		o.ServiceProblems = slices.DeleteFunc(objects.Problems(), func(p services.Problem) bool {
 			return onlySelected && !slices.Contains(names, p.Namespace+"/"+p.Name)
@@ -50,6 +52,7 @@ func (o Overview) printExchange(w io.Writer) {
 		fmt.Fprintf(w, "%s%s: %s Services of %s\n", separator, r.Name, verb, r.Services)
 		separator = ""
 	}
+
 	printProblems(w, o.serviceProblems()[:min(len(o.ServiceProblems), maxServiceProblems)])
 	if more := len(o.ServiceProblems) - maxServiceProblems; more > 0 {
 		fmt.Fprintf(w, "\nFor %s of Services: %s\n", console.Plural(more, "more problem"), o.ref().Spillway("status services"))

@@ -22,6 +22,7 @@ import (
 func gather(ctx context.Context, opts options) (Overview, *cluster.Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
+
 	c, err := cluster.Open(opts.local, "cluster")
 	if err != nil {
 		return Overview{}, nil, err
@@ -29,6 +30,7 @@ func gather(ctx context.Context, opts options) (Overview, *cluster.Cluster, erro
 	if err := cluster.Probe(ctx, c); err != nil {
 		return Overview{}, nil, err
 	}
+
 	objects := Objects{Context: c.Context, Flags: c.Flags}
 	if opts.namespace != "" {
 		overview, err := gatherNamespace(ctx, c, opts.namespace)
@@ -50,6 +52,7 @@ func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) err
 		p.Cause = err
 		return p
 	}
+
 	o.Peerings = selected
 	if err == nil && name != "" {
 		o.Peerings, err = peerings.List(ctx, c, "")
@@ -57,6 +60,7 @@ func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) err
 	if err != nil {
 		return err
 	}
+
 	o.Now = c.Clock.Now()
 	o.ControllerAlive, o.ControllerReason, _ = cluster.ControllerAlive(ctx, c, false) // unknown after an error
 	for i := range selected {
@@ -69,6 +73,7 @@ func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) err
 			o.Handovers = append(o.Handovers, s)
 		}
 	}
+
 	if exchangesServices(selected) {
 		if o.Services, err = cluster.IgnoreForbidden(services.List(ctx, c)); err != nil {
 			return err
@@ -80,6 +85,7 @@ func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) err
 	if err := o.readVolumes(ctx, c); err != nil {
 		return err
 	}
+
 	o.Controller = cluster.ControllerDeployment(ctx, c)
 	if slices.ContainsFunc(selected, func(p v1alpha1.Peering) bool { return p.Spec.Borrow != nil }) {
 		ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
@@ -87,6 +93,7 @@ func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) err
 		restrictions, _ := peerings.ReadRestrictions(ctx, c, "") // audit waits longer, and reports errors
 		o.Mistakes = restrictions.Mistakes
 	}
+
 	if agents, err := c.Kube.CoreV1().Namespaces().Get(ctx, cluster.NodeNamespace, metav1.GetOptions{}); err == nil {
 		o.AgentNamespace = agents
 	}
@@ -100,6 +107,7 @@ func (o *Objects) readPods(ctx context.Context, c *cluster.Cluster, p *v1alpha1.
 		if err != nil && !apierrors.IsForbidden(err) {
 			return err
 		}
+
 		o.Nodes = append(o.Nodes, nodes...)
 		for i := range nodes {
 			pods, err := cluster.ListPods(ctx, c, cluster.OffloadedTo(nodes[i].Name))
@@ -109,13 +117,16 @@ func (o *Objects) readPods(ctx context.Context, c *cluster.Cluster, p *v1alpha1.
 			o.Offloaded = append(o.Offloaded, cluster.Pointers(pods)...)
 		}
 	}
+
 	if p.Spec.Share == nil || p.Spec.ClusterID == "" {
 		return nil
 	}
+
 	twins, err := cluster.ListPods(ctx, c, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + p.Spec.ClusterID})
 	if o.Twins == nil {
 		o.Twins = map[string][]*corev1.Pod{}
 	}
+
 	o.Twins[p.Spec.ClusterID] = cluster.Pointers(twins)
 	return err
 }
@@ -138,6 +149,7 @@ func (o *Objects) readVolumes(ctx context.Context, c *cluster.Cluster) error {
 	if len(all) == 0 && len(o.Nodes) == 0 {
 		return live.Err()
 	}
+
 	o.PVs, _ = live.PVs()
 	namespaces := map[string]bool{}
 	for _, pv := range o.PVs {

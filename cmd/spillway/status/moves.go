@@ -41,6 +41,7 @@ func (o *Overview) addMoves(migrations []v1alpha1.Migration, policies []v1alpha1
 			o.Migrations = append(o.Migrations, migrate.NewRow(m))
 		}
 	}
+
 	for _, p := range cluster.Pointers(policies) {
 		if peer == "" || mayUsePeer(p, peer) {
 			o.addPolicy(p)
@@ -51,6 +52,7 @@ func (o *Overview) addMoves(migrations []v1alpha1.Migration, policies []v1alpha1
 			o.Bursts = append(o.Bursts, newBurstRow(p))
 		}
 	}
+
 	slices.SortFunc(o.Migrations, func(a, b migrate.Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 	slices.SortFunc(o.Bursts, func(a, b burstRow) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 }
@@ -71,6 +73,7 @@ func (o *Overview) addMigrationFailure(m *v1alpha1.Migration) {
 	default:
 		severity = SeverityWarning
 	}
+
 	o.Failures = append(o.Failures, newProblem(severity, "Migration "+m.Namespace+"/"+m.Name,
 		console.Sentence(cmp.Or(m.Status.Message, string(m.Status.Phase))), action))
 }
@@ -103,6 +106,7 @@ func newBurstRow(p *v1alpha1.OffloadPolicy) burstRow {
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReachable); c != nil {
 		r.Unreachable = c.Message
 	}
+
 	return r
 }
 
@@ -111,6 +115,7 @@ func (o Overview) printMoves(w io.Writer) {
 	for _, m := range o.Migrations {
 		fmt.Fprintf(w, "\nMigration %s/%s to %s: %s\n", m.Namespace, m.Name, m.To, m.Progress)
 	}
+
 	for _, b := range o.Bursts {
 		text := console.Plural(int(b.Remote), "pod") + " in peers"
 		for _, message := range []string{b.Bursting, b.Returning, b.Unreachable} {

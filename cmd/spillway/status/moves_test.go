@@ -39,6 +39,7 @@ func TestOverview_PrintsTheProblemsOfTheDashboard(t *testing.T) {
 		m.Status.Message = "the peer is cordoned"
 		m.Status.CompletionTime = &now
 	})
+
 	aborted := v1alpha1.VolumeTransfer{ObjectMeta: metav1.ObjectMeta{Name: "db-0"}}
 	aborted.Status.Phase = v1alpha1.TransferAborted
 	aborted.Status.ProgressTime = &now
@@ -50,6 +51,7 @@ func TestOverview_PrintsTheProblemsOfTheDashboard(t *testing.T) {
 	if data, err := json.Marshal(o); err != nil || !strings.Contains(string(data), `"stalled":true`) {
 		t.Errorf("the JSON output does not report the stall: %s, %v", data, err)
 	}
+
 	for _, o.Namespace = range []string{"", "shop"} {
 		var text strings.Builder
 		if err := o.print(&text, false); err != nil {

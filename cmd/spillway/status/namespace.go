@@ -31,26 +31,31 @@ func gatherNamespace(ctx context.Context, c *cluster.Cluster, namespace string) 
 	if !podsKnown {
 		return Overview{}, console.Problemf("Name one of your namespaces.", "you may not list the pods of namespace %s in %s", namespace, c.Title())
 	}
+
 	restrictions, _ := peerings.ReadRestrictions(ctx, c, namespace) // audit reports errors
 	objects := Objects{Context: c.Context, Flags: c.Flags, Now: c.Clock.Now(), Pods: pods, Mistakes: restrictions.Mistakes,
 		Migrations: state.Values(migrations), Policies: state.Values(policies), PeersByNode: known.PeersByNode(pods)}
 	objects.ControllerAlive, objects.ControllerReason, _ = cluster.ControllerAlive(ctx, c, false) // unknown after an error
 	objects.Transfers = slices.DeleteFunc(state.Values(transfers), func(t v1alpha1.VolumeTransfer) bool { return t.Spec.Namespace != namespace })
+
 	for _, pv := range pvs {
 		if claim := migratedPVC(pv); claim != nil && claim.Namespace == namespace {
 			objects.PVs = append(objects.PVs, pv)
 		}
 	}
+
 	places := known.Places(pods)
 	for _, place := range places {
 		if place.Peer != "" {
 			objects.Offloaded = append(objects.Offloaded, place.Pods...)
 		}
 	}
+
 	o := Summarize(objects, "")
 	o.Namespace = namespace
 	o.Places = places
 	o.addPeersOfNamespace(known.Peerings)
+
 	for _, part := range []struct {
 		name  string
 		known bool
@@ -60,6 +65,7 @@ func gatherNamespace(ctx context.Context, c *cluster.Cluster, namespace string) 
 			o.Forbidden = append(o.Forbidden, part.name)
 		}
 	}
+
 	return o, nil
 }
 
@@ -83,6 +89,7 @@ func (o Overview) printNamespace(w io.Writer) error {
 	} else if err := podview.PrintPlaces(w, o.Places); err != nil {
 		return err
 	}
+
 	o.printMoves(w)
 	o.printTransfers(w, time.Now())
 	printProblems(w, o.objectProblems())

@@ -117,6 +117,7 @@ func protectionNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		!slices.ContainsFunc(p.Spec.Share.Pools, func(pool v1alpha1.SharedPool) bool { return pool.Grows != nil }) {
 		return nil
 	}
+
 	return []note{{
 		Message: "your autoscaler does not yet treat this tenant's pods like your own: it disrupts them despite do-not-disrupt or local storage",
 		Action: "To protect them in pools that grow, also with their PodDisruptionBudgets, as for new tenants: " + patchHint(ref, p,
@@ -142,6 +143,7 @@ func volumesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		p.Status.Tenant.Terms.Volumes != v1alpha1.TenantVolumesAny {
 		return nil
 	}
+
 	return []note{{
 		Message: "pods of this tenant may still mount volumes from any server, such as NFS, with the access that your nodes have",
 		Action: "To forbid it, as for new tenants: " +
@@ -157,6 +159,7 @@ func ingressNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		p.Status.Tenant.Terms == nil || p.Status.Tenant.Terms.IngressExternalNames != v1alpha1.ExternalNamesAllowed {
 		return nil
 	}
+
 	return []note{{
 		Message: "Ingresses of this tenant may still route to ExternalName Services, through which your ingress controller may expose your own Services",
 		Action: "To forbid it, as for new tenants: " +
@@ -170,11 +173,13 @@ func installationNotes(ref cluster.KubeconfigRef, controller *appsv1.Deployment)
 	if controller == nil {
 		return nil
 	}
+
 	for _, c := range controller.Spec.Template.Spec.Containers {
 		if slices.ContainsFunc(c.Args, func(arg string) bool { return strings.HasPrefix(arg, accessFlag) }) {
 			return nil
 		}
 	}
+
 	return []note{{
 		Message: "any client that can reach your nodes or spillwayd can read /metrics and /report, which list pod and gateway names",
 		Action: "To require credentials, as new installations do: " + ref.Spillway("upgrade") +

@@ -12,6 +12,7 @@ func tenantNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	if share == nil || tenant == nil {
 		return nil
 	}
+
 	var out []note
 	if share.TokenRenewal == "" && tenant.TokenRenewal == v1alpha1.TokenRenewalAny {
 		out = append(out, note{
@@ -20,6 +21,7 @@ func tenantNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 				patchHint(ref, p, "share.tokenRenewal", string(v1alpha1.TokenRenewalCredential), string(v1alpha1.TokenRenewalAny)),
 		})
 	}
+
 	if share.IngressEndpoints == "" && share.IngressClassName != "" && tenant.IngressEndpoints == v1alpha1.IngressEndpointsAny {
 		out = append(out, note{
 			Message: "EndpointSlices of this tenant may still point your ingress controller at DNS names and, without a tunnel, at any address",
@@ -28,5 +30,6 @@ func tenantNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 					string(v1alpha1.IngressEndpointsAny)),
 		})
 	}
+
 	return out
 }

@@ -18,6 +18,7 @@ func (o *Overview) addFailingPods(objects Objects, peer string) {
 	for i := range objects.Nodes {
 		peerOf[objects.Nodes[i].Name] = objects.Nodes[i].Labels[v1alpha1.LabelPeer]
 	}
+
 	peerOfPod := func(pod *corev1.Pod) string {
 		return cmp.Or(peerOf[pod.Spec.NodeName], objects.PeersByNode[pod.Spec.NodeName])
 	}
@@ -30,6 +31,7 @@ func (o *Overview) addFailingPods(objects Objects, peer string) {
 		if peer != "" && peer != peerOfPod(pod) {
 			continue
 		}
+
 		kind, name := podview.Controller(pod)
 		subject := cmp.Or(kind, "Pod") + " " + pod.Namespace + "/" + cmp.Or(name, pod.Name)
 		failing[subject] = append(failing[subject], pod)
@@ -37,6 +39,7 @@ func (o *Overview) addFailingPods(objects Objects, peer string) {
 			subjects = append(subjects, subject)
 		}
 	}
+
 	for _, subject := range subjects {
 		pod := failing[subject][0]
 		message := fmt.Sprintf("Pod %s does not run in %s: %s.", pod.Name, peerOfPod(pod), podview.Status(pod))

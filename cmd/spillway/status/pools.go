@@ -58,21 +58,25 @@ func borrowedPools(nodes []corev1.Node, byNode map[string]*usage) (rows []PoolRo
 		if name == "" {
 			continue
 		}
+
 		published := nodepool.InfoOf(node)
 		info := cmp.Or(published, &nodepool.Info{Order: v1alpha1.MaxPools})
 		u := newUsage(nil, node.Status.Capacity) // Allocatable would include the pod slots of the guards
 		if bound := byNode[node.Name]; bound != nil {
 			u.add(bound)
 		}
+
 		row := newPoolRow(name, u, info.PoolCapacity)
 		if published == nil {
 			row.State = poolRemoved
 		}
+
 		row.VirtualNode = node.Name
 		row.Cordoned = node.Spec.Unschedulable
 		rows = append(rows, row)
 		order[name] = info.Order
 	}
+
 	slices.SortStableFunc(rows, func(a, b PoolRow) int { return cmp.Compare(order[a.Name], order[b.Name]) })
 	return rows
 }
@@ -111,16 +115,19 @@ func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) PoolRow {
 		if kind == corev1.ResourcePods {
 			used = *resource.NewQuantity(int64(u.Pods), resource.DecimalSI)
 		}
+
 		free.Sub(used)
 		if free.Sign() < 0 { // the offer has shrunk
 			free = resource.Quantity{}
 		}
 		row.Free[kind] = free
 	}
+
 	if c.Grows != nil {
 		row.State = poolGrows
 		row.CanGrowTo = c.Grows.UpTo
 	}
+
 	if c.ExhaustedUntil != nil {
 		row.State = poolExhausted
 		pod := "a pod that needed one"
@@ -130,6 +137,7 @@ func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) PoolRow {
 		row.Exhausted = &exhaustion{c.ExhaustedUntil.UTC(),
 			fmt.Sprintf("no node was added within %s (startsWithin) for %s", duration.HumanDuration(c.Grows.Timeout()), pod)}
 	}
+
 	return row
 }
 
@@ -158,9 +166,11 @@ func (o Overview) printPools(w io.Writer) error {
 			lines = append(lines, pool.lines(r.Name, "share")...)
 		}
 	}
+
 	if len(lines) == 0 {
 		return nil
 	}
+
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "\nPOOL\tROLE\tSTATE\tREAL NODES\tPODS\tRESOURCE\tUSED\tFREE\tCAN GROW TO")
 	fmt.Fprintln(table, strings.Join(lines, "\n"))
@@ -184,6 +194,7 @@ func (p PoolRow) lines(peering, role string) (lines []string) {
 	if p.Cordoned {
 		state += ", cordoned"
 	}
+
 	prefix := fmt.Sprintf("%s/%s\t%s\t%s\t%d\t%d/%d running", peering, p.Name, role, state, p.Nodes, p.Running, p.Pods)
 	for _, name := range p.Resources() {
 		limit := "-"
@@ -194,6 +205,7 @@ func (p PoolRow) lines(peering, role string) (lines []string) {
 			formatResource(p.Free, name), limit}, "\t"))
 		prefix = "\t\t\t\t"
 	}
+
 	return lines
 }
 
@@ -223,5 +235,6 @@ func poolNotes(pools []PoolRow, owner string) (notes []note) {
 				" is not offered or no longer borrowed: it keeps its pods, and takes no new ones"})
 		}
 	}
+
 	return notes
 }

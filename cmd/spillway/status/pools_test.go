@@ -45,6 +45,7 @@ func poolPods() []corev1.Pod {
 				Containers: []corev1.Container{{Resources: corev1.ResourceRequirements{Requests: resources(requests...)}}}},
 			Status: corev1.PodStatus{Phase: phase}}
 	}
+
 	return []corev1.Pod{
 		pod("spot", corev1.PodRunning, "cpu", "6", "memory", "12Gi"), pod("spot", corev1.PodSucceeded, "cpu", "6"),
 		pod("gpu", corev1.PodRunning, "cpu", "2", "nvidia.com/gpu", "1"), pod("gpu", corev1.PodPending, "cpu", "2", "nvidia.com/gpu", "1"),
@@ -67,6 +68,7 @@ func TestOverview_Pools(t *testing.T) {
 		node.Spec.Unschedulable = pool.Name == "arm"
 		nodes = append(nodes, node)
 	}
+
 	ready := metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}
 	cloud := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 	cloud.Status.Conditions = []metav1.Condition{ready, {Type: v1alpha1.ConditionPoolsOffered, Status: metav1.ConditionFalse,
@@ -77,10 +79,12 @@ func TestOverview_Pools(t *testing.T) {
 		"borrowed": newPeeringRow(cluster.KubeconfigRef{}, cloud, nodes, cluster.Pointers(poolPods()), nil),
 		"shared":   newPeeringRow(cluster.KubeconfigRef{}, home, nil, nil, cluster.Pointers(poolPods())),
 	}
+
 	data, err := json.MarshalIndent(rows["borrowed"].BorrowedPools[1], "", "  ")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got := map[string]string{"an exhausted pool as JSON": string(data)}
 	for name, row := range rows {
 		var text strings.Builder

@@ -44,6 +44,7 @@ func (o Overview) Problems() []Problem {
 			all = append(all, newProblem(SeverityWarning, "OffloadPolicy "+b.Namespace+"/"+b.Name, console.Sentence(b.Unreachable), ""))
 		}
 	}
+
 	for _, disk := range o.RetainedDisks {
 		if disk.HeldBack != "" {
 			all = append(all, newProblem(SeverityWarning, "VolumeTransfer "+disk.Transfer,
@@ -96,15 +97,19 @@ func (o Overview) objectProblems() (all []Problem) {
 				"For the reasons of one pod: "+o.flags.Spillway("explain", "pod/NAME", "-n", b.Namespace)))
 		}
 	}
+
 	for _, r := range o.Policies {
 		all = append(all, newProblem(SeverityError, "OffloadPolicy "+r.Namespace+"/"+r.Name, console.Sentence(r.Message), r.Action))
 	}
+
 	for _, r := range o.Unreadable {
 		all = append(all, r.problem(o.ref()))
 	}
+
 	for _, r := range o.Peerings {
 		all = append(all, r.problems(o.flags)...)
 	}
+
 	for _, n := range o.Notes {
 		all = append(all, newProblem(SeverityWarning, o.installation(), console.Sentence(n.Message), console.Sentence(n.Action)))
 	}
@@ -123,6 +128,7 @@ func (r PeeringRow) problems(ref cluster.KubeconfigRef) (all []Problem) {
 		}
 		add(severity, describeCondition(t.Condition, t.Status, t.Reason, t.Message), console.Sentence(t.Action))
 	}
+
 	for _, v := range r.Violations {
 		pods := ""
 		if v.Pods > 0 {
@@ -131,10 +137,12 @@ func (r PeeringRow) problems(ref cluster.KubeconfigRef) (all []Problem) {
 		add(SeverityError, fmt.Sprintf("namespace %s violates a data residency rule%s: %s", v.Namespace, pods, console.Sentence(v.Message)),
 			console.Sentence(v.Action))
 	}
+
 	if len(r.Violations) >= v1alpha1.MaxViolations {
 		add(SeverityWarning, fmt.Sprintf("only the first %d namespaces with violations are shown.", v1alpha1.MaxViolations),
 			"For all: "+ref.Spillway("audit", r.Name)+".")
 	}
+
 	for _, n := range r.Notes {
 		add(SeverityWarning, console.Sentence(n.Message), console.Sentence(n.Action))
 	}

@@ -28,9 +28,11 @@ func servicesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering, all []v1alpha
 			providers++
 		}
 	}
+
 	if providers < 2 || p.Spec.Borrow == nil || p.Spec.Borrow.OpenServices != "" || p.Status.OpenServices != v1alpha1.OpenServicesAll {
 		return nil
 	}
+
 	return []note{{
 		Message: "pods in this peer may still use the Services of namespaces that may run pods only in other peers",
 		Action: "To forbid it, as for new Peerings: " +

@@ -111,6 +111,7 @@ func runStatus(ctx context.Context, term console.Terminal, opts options) error {
 	} else if overview, _, err = gather(ctx, opts); err != nil {
 		return err
 	}
+
 	if opts.format == console.FormatJSON || opts.format == console.FormatYAML {
 		err = console.Print(term.Out, opts.format, overview)
 	} else {

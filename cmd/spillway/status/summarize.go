@@ -59,12 +59,14 @@ func Summarize(objects Objects, name string) Overview {
 				pods = append(pods, byNode[node.Name]...)
 			}
 		}
+
 		row := newPeeringRow(o.flags, p, nodes, pods, objects.Twins[p.Spec.ClusterID])
 		row.addAccess(o.flags, p, o.now)
 		row.Notes = append(row.Notes, servicesNotes(o.flags, p, objects.Peerings)...)
 		o.Peerings = append(o.Peerings, row)
 		o.addUnreadable(v1alpha1.PeeringKind, p)
 	}
+
 	o.addExchange(selected, objects.Services, o.named)
 	o.addMoves(objects.Migrations, objects.Policies, name)
 	o.addTransfers(objects.Transfers, objects.PVs, name)

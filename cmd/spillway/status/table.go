@@ -133,6 +133,7 @@ func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev
 			r.Since = &ready.LastTransitionTime.Time
 		}
 	}
+
 	if p.Spec.Borrow != nil {
 		r.Borrowed = newUsage(nil, corev1.ResourceList{})
 		r.Cordoned = len(nodes) > 0
@@ -141,17 +142,21 @@ func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev
 			byNode[node] = newUsage(bound, nil)
 			r.Borrowed.add(byNode[node])
 		}
+
 		for i := range nodes {
 			r.Cordoned = r.Cordoned && nodes[i].Spec.Unschedulable
 			r.Nodes = append(r.Nodes, nodes[i].Name)
 			addResources(r.Borrowed.Offered, nodes[i].Status.Allocatable)
 		}
+
 		if p.Spec.API != nil {
 			r.Server = p.Spec.API.Server
 		}
+
 		r.BorrowedPools = borrowedPools(nodes, byNode)
 		r.Borrowed.Stale = podview.IsUnreachable(p)
 	}
+
 	if p.Spec.Share != nil {
 		r.Shared = newUsage(twins, totalOffer(p))
 		r.SharedPools = sharedPools(p.Status.Pools, twins)
@@ -159,6 +164,7 @@ func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev
 			r.Tenant = p.Status.Tenant.Namespace
 		}
 	}
+
 	r.Tunnel = newTunnelRow(p)
 	r.Violations = violationsOf(ref, p)
 	r.Troubles = conditionProblems(ref, p)
@@ -181,6 +187,7 @@ func conditionProblems(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []conditi
 			problems = append(problems, newConditionProblem(ref, p, *c))
 		}
 	}
+
 	if len(problems) == 0 && ready != nil {
 		problems = append(problems, newConditionProblem(ref, p, *ready))
 	}
@@ -209,6 +216,7 @@ func newUsage(pods []*corev1.Pod, offered corev1.ResourceList) *usage {
 		}
 		addResources(u.Used, podresource.PodRequests(pods[i], podresource.PodResourcesOptions{}))
 	}
+
 	return u
 }
 
@@ -232,15 +240,18 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	for _, p := range o.controllerProblems() {
 		fmt.Fprintf(w, "%s\n\n", p.Message)
 	}
+
 	if o.Namespace != "" {
 		return o.printNamespace(w)
 	}
+
 	if len(o.Peerings) == 0 {
 		_, err := fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", o.Context, peerings.HowToPeer(o.ref()))
 		o.printTransfers(w, time.Now())
 		printProblems(w, o.objectProblems())
 		return err
 	}
+
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	header := "NAME\tROLE\tREADY\tNODES\tPODS\tCPU USED/OFFERED\tMEMORY USED/OFFERED\tSINCE"
 	showTunnel := slices.ContainsFunc(o.Peerings, func(r PeeringRow) bool { return r.Tunnel != nil })
@@ -250,10 +261,12 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	if wide {
 		header += "\tCLUSTER\tSERVER\tTENANT"
 	}
+
 	fmt.Fprintln(table, header)
 	for _, r := range o.Peerings {
 		fmt.Fprintln(table, strings.Join(r.cells(showTunnel, wide), "\t"))
 	}
+
 	if err := table.Flush(); err != nil {
 		return err
 	}
@@ -266,10 +279,12 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	if err := o.printAccess(w, o.now); err != nil {
 		return err
 	}
+
 	o.printExchange(w)
 	for _, s := range o.Handovers {
 		fmt.Fprintf(w, "\n%s\n", strings.Join(s.Lines(), "\n"))
 	}
+
 	o.printMoves(w)
 	o.printTransfers(w, time.Now())
 	printProblems(w, o.objectProblems())
@@ -282,15 +297,18 @@ func (r PeeringRow) cells(showTunnel, wide bool) []string {
 	if r.Removing {
 		ready += ", removing"
 	}
+
 	since := "-"
 	if r.Since != nil {
 		since = duration.HumanDuration(time.Since(*r.Since))
 	}
+
 	cells := []string{r.Name, r.Role, ready, console.OrDash(strings.Join(r.Nodes, ",")),
 		r.formatUsage(formatPods),
 		r.formatUsage(func(u *usage) string { return formatCPU(u.Used) + "/" + formatCPU(u.Offered) }),
 		r.formatUsage(func(u *usage) string { return formatMemory(u.Used) + "/" + formatMemory(u.Offered) }),
 		since}
+
 	if showTunnel {
 		cells = append(cells, r.Tunnel.Summary())
 	}

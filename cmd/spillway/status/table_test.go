@@ -149,10 +149,12 @@ func TestNotes_TenantWarnings(t *testing.T) {
 		Reason:  v1alpha1.ReasonNamespaceLimitExceeded,
 		Message: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)",
 	}}}
+
 	want := []note{{Message: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)"}}
 	if diff := cmp.Diff(want, peeringNotes(cluster.KubeconfigRef{}, p)); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
+
 	p.Status.Tenant.Warnings = nil // as with an older controller
 	if got := peeringNotes(cluster.KubeconfigRef{}, p); len(got) > 0 {
 		t.Errorf("got notes %v, want none", got)

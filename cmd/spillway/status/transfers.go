@@ -112,11 +112,13 @@ func (o Overview) printTransfers(w io.Writer, now time.Time) {
 	for _, t := range o.Transfers {
 		fmt.Fprintf(w, "\nVolumeTransfer %s in namespace %s: %s\n", t.Name, t.Namespace, transfers.Describe(t.MigratedVolumes))
 	}
+
 	for _, disk := range o.RetainedDisks {
 		age := ""
 		if disk.Since != nil {
 			age = ", retained for " + duration.HumanDuration(now.Sub(*disk.Since))
 		}
+
 		fmt.Fprintf(w, "\nRetained disk of %s%s\n", disk, age)
 		if disk.HeldBack != "" {
 			fmt.Fprintf(w, "  Its release is held back: %s\n", disk.HeldBack)

@@ -21,10 +21,12 @@ func TestSummarize_ListsTheDiskOfADeletedPVC(t *testing.T) {
 		t.Status.Reason = v1alpha1.ReasonTransferPVCDeleted
 		t.Status.Volumes[0].Volume = pv.Name
 	})
+
 	objects := Objects{Transfers: []v1alpha1.VolumeTransfer{*aborted}, PVs: []*corev1.PersistentVolume{pv}}
 	if disks := Summarize(objects, "").RetainedDisks; len(disks) != 1 || !strings.Contains(disks[0].Release, "patch pv pv-0") {
 		t.Errorf("the retained disks are %+v", disks)
 	}
+
 	objects.PVs = nil
 	if disks := Summarize(objects, "").RetainedDisks; len(disks) != 0 {
 		t.Errorf("a deleted volume is listed: %+v", disks)
@@ -39,6 +41,7 @@ func TestSummarize_ReportsAMigratedPodThatIsDown(t *testing.T) {
 	pod.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data-db-0"}}}}
 	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Message: "no room"}}
+
 	for age, want := range map[time.Duration]int{time.Second: 0, 5 * time.Minute: 1} {
 		t.Run(age.String(), func(t *testing.T) {
 			objects := Objects{Now: pod.CreationTimestamp.Add(age), PVs: []*corev1.PersistentVolume{pv}, Pods: []*corev1.Pod{pod}}

@@ -47,11 +47,13 @@ func newTunnelRow(p *v1alpha1.Peering) *TunnelRow {
 	if p.Spec.Tunnel == nil {
 		return nil
 	}
+
 	r := &TunnelRow{Mode: string(peerings.ModeOf(p))}
 	if up := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp); up != nil {
 		r.Up = string(up.Status)
 		r.Since = console.TimeOf(up.LastTransitionTime)
 	}
+
 	r.Aliases = peerings.AliasesOf("peer", p.Spec.Tunnel.Aliases)
 	if remote := p.Spec.Tunnel.Remote; remote != nil {
 		r.Aliases = append(r.Aliases, peerings.AliasesOf("us", remote.Aliases)...)
@@ -59,6 +61,7 @@ func newTunnelRow(p *v1alpha1.Peering) *TunnelRow {
 	if p.Status.Tunnel == nil {
 		return r
 	}
+
 	r.APIAddress = p.Status.Tunnel.APIAddress
 	for _, path := range p.Status.Tunnel.Paths {
 		row := pathRow{
@@ -71,6 +74,7 @@ func newTunnelRow(p *v1alpha1.Peering) *TunnelRow {
 		}
 		r.Paths = append(r.Paths, row)
 	}
+
 	return r
 }
 
@@ -86,6 +90,7 @@ func (r *TunnelRow) Summary() string {
 	case r.Up == string(metav1.ConditionFalse):
 		return "down"
 	}
+
 	return "starting"
 }
 
@@ -97,6 +102,7 @@ func (o Overview) printTunnels(w io.Writer) error {
 		if r.Tunnel == nil {
 			continue
 		}
+
 		for _, path := range r.Tunnel.Paths {
 			rows++
 			if rows == 1 {
@@ -105,9 +111,11 @@ func (o Overview) printTunnels(w io.Writer) error {
 			fmt.Fprintln(table, r.Name+"\t"+strings.Join(path.cells(), "\t"))
 		}
 	}
+
 	if err := table.Flush(); err != nil {
 		return err
 	}
+
 	for _, r := range o.Peerings {
 		for _, line := range r.Tunnel.aliasLines(r.Name) {
 			fmt.Fprintln(w, line)
@@ -127,6 +135,7 @@ func (p pathRow) cells() []string {
 			up += ", " + p.Reason
 		}
 	}
+
 	if p.RTTMicros > 0 {
 		rtt = console.Milliseconds(time.Duration(p.RTTMicros) * time.Microsecond)
 	}
@@ -136,6 +145,7 @@ func (p pathRow) cells() []string {
 	if p.Since != nil {
 		since = duration.HumanDuration(time.Since(*p.Since))
 	}
+
 	return []string{fmt.Sprint(p.Slot), p.Node, up, console.OrDash(p.Transport), console.OrDash(p.Endpoint), rtt,
 		fmt.Sprintf("%d%%", p.LossPercent), mtu,
 		console.ByteCount(p.ReceivedBytes), console.ByteCount(p.SentBytes), since}
@@ -146,6 +156,7 @@ func (r *TunnelRow) aliasLines(name string) []string {
 	if r == nil {
 		return nil
 	}
+
 	var remote, local []string
 	for _, a := range r.Aliases {
 		text := a.Range + " → " + a.As
@@ -155,6 +166,7 @@ func (r *TunnelRow) aliasLines(name string) []string {
 			remote = append(remote, text)
 		}
 	}
+
 	var lines []string
 	if len(remote) > 0 {
 		lines = append(lines, fmt.Sprintf("%s: its CIDRs are aliased in this cluster: %s", name, strings.Join(remote, ", ")))

@@ -34,6 +34,7 @@ func (r UnreadableRow) problem(ref cluster.KubeconfigRef) Problem {
 		name = r.Namespace + "/" + r.Name
 		namespaceFlag = " -n " + r.Namespace
 	}
+
 	consequence := map[string]string{
 		v1alpha1.OffloadPolicyKind: "it applies to no new pods, and running pods stay where they are",
 		v1alpha1.MigrationKind:     "it is paused",

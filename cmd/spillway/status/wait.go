@@ -24,6 +24,7 @@ const pollInterval = time.Second
 func waitUntilReady(ctx context.Context, steps *console.Steps, opts options) (Overview, error) {
 	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
+
 	var last Overview
 	reason := "no response from the API server yet"
 	action := "Increase --timeout."
@@ -47,6 +48,7 @@ func waitUntilReady(ctx context.Context, steps *console.Steps, opts options) (Ov
 		default:
 			reason = err.Error()
 		}
+
 		steps.Progress("%s", reason)
 		select {
 		case <-ctx.Done():
@@ -65,6 +67,7 @@ func (o Overview) notReadyReason() (reason, action string) {
 	case len(o.Peerings) == 0:
 		return "this cluster has no Peering", "Peer it: " + o.ref().Spillway("peer") + " --remote-context OTHER"
 	}
+
 	for _, r := range o.Peerings {
 		switch {
 		case r.Removing:
@@ -81,6 +84,7 @@ func (o Overview) notReadyReason() (reason, action string) {
 			return "peer " + r.Name + " is cordoned", "Uncordon it: " + o.ref().Spillway("uncordon", r.Name)
 		}
 	}
+
 	return "", ""
 }
 
@@ -109,16 +113,19 @@ func componentsNotReady(ctx context.Context, c *cluster.Cluster) (reason, action
 	if err != nil {
 		return "cannot read the controller's Deployment: " + err.Error(), "Run the same command again."
 	}
+
 	if controller != nil {
 		i := slices.IndexFunc(controller.Items, func(d appsv1.Deployment) bool { return d.Name == cluster.ControllerName })
 		if i >= 0 && controller.Items[i].Status.ReadyReplicas == 0 {
 			return "no controller is ready", listPods(v1alpha1.SystemNamespace)
 		}
 	}
+
 	agents, err := cluster.IgnoreForbidden(c.Kube.AppsV1().DaemonSets(cluster.NodeNamespace).List(ctx, metav1.ListOptions{}))
 	if err != nil {
 		return "cannot read the agents' DaemonSet: " + err.Error(), "Run the same command again."
 	}
+
 	if agents != nil {
 		notReady := countNotReadyNodes(ctx, c)
 		for _, d := range agents.Items {
@@ -128,5 +135,6 @@ func componentsNotReady(ctx context.Context, c *cluster.Cluster) (reason, action
 			}
 		}
 	}
+
 	return "", ""
 }

@@ -67,10 +67,12 @@ func (u *uninstallRun) recordExchangeLeftovers(ctx context.Context) {
 	if len(u.found.mcsCRDs) == 0 && !u.found.authorizesCoreDNS() {
 		return
 	}
+
 	for _, name := range install.ClustersetConfigMaps(ctx, u.home) {
 		u.leftovers = append(u.leftovers, "The configuration of CoreDNS still has the zone clusterset.local. Remove the zone: "+
 			u.home.Ref().Kubectl("-n kube-system edit configmap", name))
 	}
+
 	if len(u.found.mcsCRDs) > 0 {
 		u.leftovers = append(u.leftovers,
 			"The CRDs ServiceExport and ServiceImport stay, with your own ServiceExports: other programs may use them. "+
@@ -108,11 +110,13 @@ func (u *uninstallRun) deleteExchangedObjects(ctx context.Context) (string, erro
 		if err != nil {
 			return "", err
 		}
+
 		total += len(found)
 		var namespaces []string
 		for _, o := range found {
 			namespaces = append(namespaces, o.Namespace)
 		}
+
 		slices.Sort(namespaces)
 		for _, namespace := range slices.Compact(namespaces) {
 			err := u.home.Kube.Discovery().RESTClient().Delete().AbsPath(kind.group, "namespaces", namespace, kind.plural).
@@ -122,6 +126,7 @@ func (u *uninstallRun) deleteExchangedObjects(ctx context.Context) (string, erro
 			}
 		}
 	}
+
 	if total == 0 {
 		return "none found", nil
 	}

@@ -89,6 +89,7 @@ func TestDetachCoreDNS(t *testing.T) {
 		shared   = ".:53 {\n  ready\n  kubernetes cluster.local clusterset.local {\n    multicluster clusterset.local\n    ttl 30\n  }\n}\n"
 		separate = plain + "clusterset.local:53 {\n  kubernetes clusterset.local {\n    multicluster clusterset.local\n  }\n}\n"
 	)
+
 	tabs := strings.NewReplacer(" cluster", "\tcluster")
 	qualified := strings.ReplaceAll(shared, "clusterset.local", "clusterset.local.")
 	ready := strings.Replace(separate, "clusterset.local:53 {\n", "clusterset.local:53 {\n  ready\n", 1)
@@ -111,10 +112,12 @@ func TestDetachCoreDNS(t *testing.T) {
 				clustertest.Stored("kube-system", row.configMap, nil, map[string]any{"data": map[string]any{"Corefile": row.before}}))
 			u := &uninstallRun{home: p.Open(t, "home"), steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, "")}
 			u.found.chart = []*resource.Info{{Name: row.role}}
+
 			err := u.detachCoreDNS(t.Context())
 			if (err != nil) != row.refused || (err != nil && !strings.Contains(err.Error(), "edit configmap "+row.configMap)) {
 				t.Errorf("error %v, want a refusal: %t", err, row.refused)
 			}
+
 			config, err := u.home.Kube.CoreV1().ConfigMaps("kube-system").Get(t.Context(), row.configMap, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)

@@ -77,12 +77,14 @@ func (t inventory) lines() []string {
 			lines = append(lines, fmt.Sprintf(format, args...))
 		}
 	}
+
 	add(len(t.Release), "release %s", t.Release)
 	add(len(t.Peerings), "%s to remove: %s", console.Plural(len(t.Peerings), "Peering"), strings.Join(t.Peerings, ", "))
 	add(len(t.Offloaded), "%s in peers, to be recreated at home or lost", console.Plural(len(t.Offloaded), "pod"))
 	add(len(t.TenantObjects), "%s of other clusters (pods and PVCs)", console.Plural(len(t.TenantObjects), "object"))
 	add(len(t.Objects), "%s of the chart", console.Plural(len(t.Objects), "object"))
 	add(len(t.Created), "other objects: %s", console.JoinMessages(t.Created))
+
 	for _, disk := range t.RetainedDisks {
 		lines = append(lines, fmt.Sprintf("the retained disk of %s stays; to release it first: %s", disk, disk.Release))
 	}
@@ -95,6 +97,7 @@ func (u *uninstallRun) discover(ctx context.Context) (inventory, error) {
 	if u.release != nil {
 		t.Release = fmt.Sprintf("%s (revision %d, %s)", u.release.Chart.Metadata.Version, u.release.Version, u.release.Info.Status)
 	}
+
 	for _, step := range []func(context.Context, *inventory) error{
 		u.findCRDs, u.findPeerings, u.findNodes, u.findTenantWorkloads, u.findVolumes, u.findTenants,
 		u.findExchangedObjects, u.findCSRs, u.findNamespaces,
@@ -104,6 +107,7 @@ func (u *uninstallRun) discover(ctx context.Context) (inventory, error) {
 			return t, err
 		}
 	}
+
 	slices.Sort(t.Created)
 	slices.Sort(t.Offloaded)
 	slices.Sort(t.Stranded)
@@ -117,6 +121,7 @@ func (u *uninstallRun) findCRDs(ctx context.Context, t *inventory) error {
 	if err != nil {
 		return cluster.WrapError(u.home, "list CustomResourceDefinitions", err)
 	}
+
 	for _, item := range list {
 		if strings.HasSuffix(item.Name, "."+v1alpha1.GroupName) {
 			t.crds = append(t.crds, item.Name)
@@ -126,6 +131,7 @@ func (u *uninstallRun) findCRDs(ctx context.Context, t *inventory) error {
 			t.mcsCRDs = append(t.mcsCRDs, item.Name)
 		}
 	}
+
 	return nil
 }
 
@@ -137,10 +143,12 @@ func (u *uninstallRun) findPeerings(ctx context.Context, t *inventory) error {
 	if err != nil {
 		return cluster.WrapError(u.home, "list Peerings", err)
 	}
+
 	t.peerings = list.Items
 	for i := range list.Items {
 		t.Peerings = append(t.Peerings, list.Items[i].Name)
 	}
+
 	slices.Sort(t.Peerings)
 	return nil
 }
@@ -198,17 +206,20 @@ func (u *uninstallRun) findTenantWorkloads(ctx context.Context, t *inventory) er
 	if err != nil {
 		return cluster.WrapError(u.home, "list the pods of tenants", err)
 	}
+
 	for i := range pods.Items {
 		if pod := &pods.Items[i]; !podstatus.IsTerminal(pod) {
 			t.TenantObjects = append(t.TenantObjects,
 				fmt.Sprintf("%s/%s (of %s)", pod.Namespace, pod.Name, pod.Labels[v1alpha1.LabelOrigin]))
 		}
 	}
+
 	pvcs, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
 	if err != nil {
 		return cluster.WrapError(u.home, "list the PVCs of tenants", err)
 	}
+
 	for i := range pvcs.Items {
 		pvc := &pvcs.Items[i]
 		t.TenantObjects = append(t.TenantObjects,
@@ -228,6 +239,7 @@ func (u *uninstallRun) findTenants(ctx context.Context, t *inventory) error {
 		if err != nil {
 			return cluster.WrapError(u.home, "list the objects created for tenants", err)
 		}
+
 		for _, item := range found {
 			t.Created = append(t.Created, kind+" "+item.Name)
 			if id := item.Labels[v1alpha1.LabelTenant]; !slices.Contains(t.tenants, id) {
@@ -235,6 +247,7 @@ func (u *uninstallRun) findTenants(ctx context.Context, t *inventory) error {
 			}
 		}
 	}
+
 	slices.Sort(t.tenants)
 	return nil
 }
@@ -248,6 +261,7 @@ func (u *uninstallRun) findCSRs(ctx context.Context, t *inventory) error {
 	if err != nil {
 		return cluster.WrapError(u.home, "list CertificateSigningRequests", err)
 	}
+
 	for i := range list.Items {
 		if list.Items[i].Spec.Username == controllerUser {
 			t.csrs = append(t.csrs, list.Items[i].Name)
@@ -269,6 +283,7 @@ func (u *uninstallRun) findNamespaces(ctx context.Context, t *inventory) error {
 		t.namespaces = append(t.namespaces, *namespace)
 		t.Created = append(t.Created, "Namespace "+name)
 	}
+
 	return nil
 }
 
@@ -279,21 +294,25 @@ func (u *uninstallRun) findChartObjects(ctx context.Context, t *inventory) error
 	if err != nil {
 		return fmt.Errorf("render the chart: %w", err)
 	}
+
 	manifests := []string{string(charts.Join(all)), preDeleteJob, dnsRBAC}
 	if u.release != nil {
 		manifests = append(manifests, u.release.Manifest)
 	}
+
 	seen := map[string]bool{}
 	for _, manifest := range manifests {
 		objects, err := u.helm.Objects(manifest)
 		if err != nil {
 			continue // a third-party CRD is gone, and its objects with it
 		}
+
 		for _, info := range objects {
 			name := install.ObjectName(info)
 			if kind := info.Mapping.GroupVersionKind.Kind; seen[name] || kind == "CustomResourceDefinition" || kind == "Namespace" {
 				continue
 			}
+
 			seen[name] = true
 			if err := info.Get(); err == nil {
 				t.chart = append(t.chart, info)
@@ -303,6 +322,7 @@ func (u *uninstallRun) findChartObjects(ctx context.Context, t *inventory) error
 			}
 		}
 	}
+
 	slices.Sort(t.Objects)
 	return ctx.Err()
 }
@@ -315,6 +335,7 @@ func listMetadata(ctx context.Context, c *cluster.Cluster, path, label string) (
 	if label != "" {
 		request = request.Param("labelSelector", label)
 	}
+
 	data, err := request.Do(ctx).Raw()
 	if err != nil {
 		return nil, err
@@ -322,6 +343,7 @@ func listMetadata(ctx context.Context, c *cluster.Cluster, path, label string) (
 	if err := json.Unmarshal(data, &list); err != nil {
 		return nil, fmt.Errorf("decode the list at %s: %w", path, err)
 	}
+
 	found := make([]metav1.ObjectMeta, len(list.Items))
 	for i := range list.Items {
 		found[i] = list.Items[i].ObjectMeta

@@ -24,16 +24,19 @@ func (u *uninstallRun) deletePolicies(ctx context.Context) error {
 	if live.Err() != nil {
 		return live.Err()
 	}
+
 	for _, p := range policies {
 		if err := u.checkDelete("OffloadPolicy "+p.Name, u.home.Policies(p.Namespace).Delete(ctx, p.Name, metav1.DeleteOptions{})); err != nil {
 			return err
 		}
 	}
+
 	for _, m := range migrations {
 		if err := u.checkDelete("Migration "+m.Name, u.home.Migrations(m.Namespace).Delete(ctx, m.Name, metav1.DeleteOptions{})); err != nil {
 			return err
 		}
 	}
+
 	total := len(policies) + len(migrations)
 	if total == 0 {
 		return nil
@@ -46,12 +49,14 @@ func (u *uninstallRun) deletePolicies(ctx context.Context) error {
 func (u *uninstallRun) waitForUngatedPods(ctx context.Context) error {
 	gateCtx, cancel := context.WithTimeout(ctx, ungateTimeout)
 	defer cancel()
+
 	var gated []string
 	err := wait.PollUntilContextCancel(gateCtx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending"})
 		if err != nil {
 			return false, nil
 		}
+
 		gated = gated[:0]
 		for i := range pods.Items {
 			if slices.ContainsFunc(pods.Items[i].Spec.SchedulingGates,
@@ -66,6 +71,7 @@ func (u *uninstallRun) waitForUngatedPods(ctx context.Context) error {
 			fmt.Sprintf("These pods still wait for Spillway; delete them, and their controllers create others: %s",
 				console.JoinMessages(gated)))
 	}
+
 	return cluster.WrapError(u.home, "wait for pods to be placed", ctx.Err())
 }
 
@@ -78,6 +84,7 @@ func (u *uninstallRun) recreatePendingPods(ctx context.Context) (string, error) 
 	if err != nil {
 		return "", cluster.WrapError(u.home, "list Pending pods", err)
 	}
+
 	deleted := 0
 	bare := []string(nil)
 	for i := range pods.Items {
@@ -89,12 +96,14 @@ func (u *uninstallRun) recreatePendingPods(ctx context.Context) (string, error) 
 			bare = append(bare, pod.Namespace+"/"+pod.Name)
 			continue
 		}
+
 		err := u.home.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{Preconditions: uidPrecondition(pod.UID)})
 		if err := u.checkDelete("pod "+pod.Namespace+"/"+pod.Name, err); err != nil {
 			return "", err
 		}
 		deleted++
 	}
+
 	if len(bare) > 0 {
 		u.leftovers = append(u.leftovers,
 			"These pods wait for a peer and have no controller; create them again yourself: "+console.JoinMessages(bare))

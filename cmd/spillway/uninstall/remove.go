@@ -38,6 +38,7 @@ func (u *uninstallRun) remove(ctx context.Context) error {
 	if err := u.cleanNodes(ctx); err != nil {
 		return err
 	}
+
 	for _, step := range []struct {
 		name string
 		do   func(context.Context) (string, error)
@@ -53,6 +54,7 @@ func (u *uninstallRun) remove(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -71,6 +73,7 @@ func (u *uninstallRun) unpeerAll(ctx context.Context) error {
 	if len(u.found.peerings) == 0 {
 		return nil
 	}
+
 	alive, reason, err := cluster.ControllerAlive(ctx, u.home, true)
 	if err != nil {
 		return err
@@ -78,6 +81,7 @@ func (u *uninstallRun) unpeerAll(ctx context.Context) error {
 	if !alive {
 		u.steps.Note("No controller is running, so this command does its work: %s", reason)
 	}
+
 	for i := range u.found.peerings {
 		home := *u.home
 		p := &unpeer.Run{Embedded: true, Steps: u.steps, Home: &home, Peering: &u.found.peerings[i],
@@ -87,6 +91,7 @@ func (u *uninstallRun) unpeerAll(ctx context.Context) error {
 		if p.Peering.Spec.Borrow != nil {
 			home.Role = "consumer"
 		}
+
 		lookup := make(chan unpeer.RemoteLookup, 1)
 		go func() { lookup <- p.Locate(ctx) }()
 		if err := p.Remove(ctx, lookup); err != nil {
@@ -94,6 +99,7 @@ func (u *uninstallRun) unpeerAll(ctx context.Context) error {
 		}
 		u.leftovers = append(u.leftovers, p.Leftovers...)
 	}
+
 	return nil
 }
 
@@ -108,10 +114,12 @@ func (u *uninstallRun) cleanNodes(ctx context.Context) error {
 	if u.release == nil || u.release.Chart == nil {
 		return u.recordUncleanedNodes(ctx)
 	}
+
 	rollout, err := install.AgentRollout(ctx, u.home)
 	if err != nil || rollout == nil {
 		return cluster.WrapError(u.home, "read the DaemonSet "+cluster.AgentName, err)
 	}
+
 	if !install.IsCleaning(u.release.Config) {
 		err = u.steps.Run("the agents clean up", func() (string, error) { return "started", u.startNodeCleanup(ctx) })
 		if ctx.Err() != nil {
@@ -123,13 +131,16 @@ func (u *uninstallRun) cleanNodes(ctx context.Context) error {
 			return nil
 		}
 	}
+
 	cleanupCtx, cancel := context.WithTimeout(ctx, nodeCleanupTimeout)
 	defer cancel()
+
 	err = install.WaitForRollout(cleanupCtx, u.home, u.steps,
 		func(ctx context.Context) (*install.Rollout, error) { return install.AgentRollout(ctx, u.home) })
 	if err == nil || ctx.Err() != nil || !errors.Is(cleanupCtx.Err(), context.DeadlineExceeded) {
 		return err
 	}
+
 	u.leftovers = append(u.leftovers, fmt.Sprintf("Not all nodes were cleaned: %s %s", console.Sentence(firstLine(err)), manualCleanupHint))
 	return nil
 }
@@ -177,11 +188,13 @@ func (u *uninstallRun) uninstallRelease(ctx context.Context) (string, error) {
 	if u.release == nil {
 		return "none found", nil
 	}
+
 	un := action.NewUninstall(u.helm.Config)
 	un.IgnoreNotFound = true
 	un.Timeout = install.HelmTimeout(ctx)
 	un.DisableHooks = true // the Peerings are gone, and the hook's pod may be unable to start if the controller is
 	u.steps.Changed = true
+
 	_, err := un.Run(install.ReleaseName)
 	if err != nil && errors.Is(err, driver.ErrReleaseNotFound) {
 		err = nil
@@ -214,6 +227,7 @@ func (u *uninstallRun) waitForPodsGone(ctx context.Context) (string, error) {
 				left = append(left, namespace+"/"+pods.Items[i].Name)
 			}
 		}
+
 		return left, nil
 	})
 }
@@ -228,6 +242,7 @@ func (u *uninstallRun) waitUntilGone(ctx context.Context, message string, list f
 		if err != nil {
 			return false, nil
 		}
+
 		left = names
 		if len(left) > 0 {
 			u.steps.Progress("waiting for %s", console.JoinMessages(left))
@@ -241,6 +256,7 @@ func (u *uninstallRun) waitUntilGone(ctx context.Context, message string, list f
 	if err != nil && lastErr != nil {
 		err = lastErr
 	}
+
 	return cluster.WrapError(u.home, "wait for the removal", err)
 }
 
@@ -251,9 +267,11 @@ func (u *uninstallRun) deleteTenants(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
+
 	if len(u.found.tenants) == 0 {
 		return "none found", nil
 	}
+
 	return console.Plural(len(u.found.tenants), "tenant"), u.waitUntilGone(ctx, "tenant namespaces still exist",
 		func(ctx context.Context) ([]string, error) {
 			return listObjectNames(ctx, u.home, "/api/v1/namespaces", v1alpha1.LabelTenant)
@@ -277,6 +295,7 @@ func (u *uninstallRun) unlabelNamespaces(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", cluster.WrapError(u.home, "list namespaces", err)
 	}
+
 	patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:null}}}`, v1alpha1.LabelHasPeerSelector)
 	for _, ns := range list.Items {
 		if _, err := namespaces.Patch(ctx, ns.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil && !apierrors.IsNotFound(err) {
@@ -293,11 +312,13 @@ func (u *uninstallRun) deleteNodesAndCSRs(ctx context.Context) (string, error) {
 	if err := unpeer.ForceDeleteNodes(ctx, u.home, u.found.nodes); err != nil {
 		return "", err
 	}
+
 	// The controller may have moved them since the inventory was taken.
 	gateways, err := u.home.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelGateway + "=" + v1alpha1.GatewayManaged})
 	if err != nil {
 		return "", cluster.WrapError(u.home, "list the gateway nodes", err)
 	}
+
 	for i := range gateways.Items {
 		err := install.LabelNode(ctx, u.home, gateways.Items[i].Name, "")
 		if err != nil && !apierrors.IsNotFound(err) {
@@ -305,10 +326,12 @@ func (u *uninstallRun) deleteNodesAndCSRs(ctx context.Context) (string, error) {
 		}
 		u.steps.Changed = true
 	}
+
 	requests, err := u.home.Kube.CertificatesV1().CertificateSigningRequests().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return "", nil // Kubernetes garbage-collects CSRs
 	}
+
 	for i := range requests.Items {
 		if request := &requests.Items[i]; request.Spec.Username == controllerUser {
 			err := u.home.Kube.CertificatesV1().CertificateSigningRequests().Delete(ctx, request.Name,
@@ -318,6 +341,7 @@ func (u *uninstallRun) deleteNodesAndCSRs(ctx context.Context) (string, error) {
 			}
 		}
 	}
+
 	return "", nil
 }
 
@@ -330,10 +354,12 @@ func (u *uninstallRun) deleteCRDs(ctx context.Context) (string, error) {
 	if err := u.forgetTransfers(ctx); err != nil {
 		return "", err
 	}
+
 	list, err := u.home.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return "", cluster.WrapError(u.home, "list Peerings", err)
 	}
+
 	for i := range peeringItems(list) {
 		p := &list.Items[i]
 		if len(p.Finalizers) == 0 {
@@ -345,6 +371,7 @@ func (u *uninstallRun) deleteCRDs(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
+
 	const path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 	for _, name := range u.found.crds {
 		err := u.home.Kube.Discovery().RESTClient().Delete().AbsPath(path + "/" + name).Do(ctx).Error()
@@ -352,6 +379,7 @@ func (u *uninstallRun) deleteCRDs(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
+
 	return "", u.waitUntilGone(ctx, "Spillway's CRDs still exist", func(ctx context.Context) ([]string, error) {
 		names, err := listObjectNames(ctx, u.home, path, "")
 		return slices.DeleteFunc(names, func(n string) bool { return !strings.HasSuffix(n, "."+v1alpha1.GroupName) }), err
@@ -375,6 +403,7 @@ func (u *uninstallRun) deleteNamespaces(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
+
 	return "", u.waitUntilGone(ctx, "Spillway's namespaces still exist", func(ctx context.Context) (left []string, err error) {
 		for i := range u.found.namespaces {
 			namespace, err := u.home.Kube.CoreV1().Namespaces().Get(ctx, u.found.namespaces[i].Name, metav1.GetOptions{})
@@ -386,6 +415,7 @@ func (u *uninstallRun) deleteNamespaces(ctx context.Context) (string, error) {
 				left = append(left, namespace.Name)
 			}
 		}
+
 		return left, nil
 	})
 }

@@ -150,6 +150,7 @@ func (u *uninstallRun) run(ctx context.Context) (err error) {
 	if u.release, err = u.helm.Last(); err != nil {
 		return err
 	}
+
 	if u.found, err = u.discover(ctx); err != nil {
 		return err
 	}
@@ -157,23 +158,28 @@ func (u *uninstallRun) run(ctx context.Context) (err error) {
 		u.steps.Headline("No Spillway objects were found in %s.", u.home.Title())
 		return nil
 	}
+
 	for _, line := range u.found.lines() {
 		u.steps.Note("%s", line)
 	}
+
 	for i := range u.found.peerings {
 		summary, err := handover.Summarize(ctx, u.home, &u.found.peerings[i])
 		if err := cmp.Or(err, summary.RequireFinished()); err != nil {
 			return err
 		}
 	}
+
 	if err := checkSafe(u.found, u.options, u.home); err != nil {
 		return err
 	}
+
 	transfers.PrintLosses(u.steps, u.found.Transferred)
 	if u.options.dryRun {
 		u.steps.Headline("This was a dry run: nothing was changed.")
 		return nil
 	}
+
 	question := fmt.Sprintf("Remove Spillway from %s at %s?", u.home.Title(), u.home.Server)
 	if !u.options.yes && !console.Confirm(ctx, u.term, u.steps, question) {
 		return console.Problemf("Answer y, or give --yes.", "not removed")
@@ -181,6 +187,7 @@ func (u *uninstallRun) run(ctx context.Context) (err error) {
 	if err := u.remove(ctx); err != nil {
 		return err
 	}
+
 	u.printSummary()
 	return nil
 }
@@ -194,6 +201,7 @@ func checkSafe(found inventory, options uninstallOptions, home *cluster.Cluster)
 		return console.Problemf("Copy the data if you need it, and have the owners of these PersistentVolumeClaims delete them once no pod mounts them.",
 			"volumes of Spillway are in use in %s; their data would become inaccessible:%s", home.Title(), console.BulletList(found.PVCs))
 	}
+
 	if len(found.Offloaded) > 0 && options.pods != podsHome {
 		var drains []string
 		for _, peer := range found.offloadPeers {
@@ -204,6 +212,7 @@ func checkSafe(found inventory, options uninstallOptions, home *cluster.Cluster)
 			"%s of %s in peers:%s", console.Plural(len(found.Offloaded), "pod"),
 			home.Title()+runVerb(len(found.Offloaded)), console.BulletList(found.Offloaded))
 	}
+
 	if len(found.Stranded) > 0 && !options.force {
 		return console.Problemf("Remove the selector "+v1alpha1.LabelPeer+" from their controllers, or repeat the command with --force.",
 			"the node selectors of these pods require a peer, so their replacements would stay Pending:%s",
@@ -214,6 +223,7 @@ func checkSafe(found inventory, options uninstallOptions, home *cluster.Cluster)
 			"these PVCs.",
 			"pods or data of other clusters are in %s:%s", home.Title(), console.BulletList(found.TenantObjects))
 	}
+
 	return nil
 }
 

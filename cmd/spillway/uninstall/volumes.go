@@ -24,28 +24,34 @@ func (u *uninstallRun) findVolumes(ctx context.Context, t *inventory) error {
 	if err != nil {
 		return err
 	}
+
 	twins, err := transfers.AtProvider(ctx, u.home, "")
 	if err != nil {
 		return err
 	}
+
 	all, err := transfers.List(ctx, u.home)
 	if err != nil {
 		return err
 	}
+
 	t.Transferred = append(own, twins...)
 	t.RetainedDisks = slices.DeleteFunc(transfers.Retained(u.home.Ref(), all), func(d transfers.RetainedDisk) bool { return d.Peer != "" })
 	classes, err := u.home.Kube.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(u.home, "list StorageClasses", err)
 	}
+
 	pvcs, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(u.home, "list PersistentVolumeClaims", err)
 	}
+
 	pvs, err := u.home.Kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(u.home, "list PersistentVolumes", err)
 	}
+
 	t.PVCs = dependentPVCs(volumes.Snapshot{PVCs: cluster.Pointers(pvcs.Items), PVs: cluster.Pointers(pvs.Items),
 		Classes: cluster.Pointers(classes.Items)}, all)
 	return nil
@@ -60,9 +66,11 @@ func dependentPVCs(s volumes.Snapshot, all []v1alpha1.VolumeTransfer) []string {
 	for _, class := range s.Classes {
 		ourClasses[class.Name] = class.Provisioner == v1alpha1.VolumeProvisioner
 	}
+
 	for _, pv := range s.PVs {
 		pvs[pv.Name] = pv
 	}
+
 	var names []string
 	for _, pvc := range s.PVCs {
 		depends := pvc.Spec.StorageClassName != nil && ourClasses[*pvc.Spec.StorageClassName]
@@ -70,6 +78,7 @@ func dependentPVCs(s volumes.Snapshot, all []v1alpha1.VolumeTransfer) []string {
 			peer, ours := pv.Labels[v1alpha1.LabelPeer]
 			depends = ours && (peer == "" || pv.Annotations[v1alpha1.AnnotationTransferredBy] == "")
 		}
+
 		ofTransfer := slices.ContainsFunc(all, func(t v1alpha1.VolumeTransfer) bool {
 			return t.Name == pvc.Labels[v1alpha1.LabelVolumeTransfer] && t.Spec.Namespace == pvc.Namespace
 		})
@@ -77,6 +86,7 @@ func dependentPVCs(s volumes.Snapshot, all []v1alpha1.VolumeTransfer) []string {
 			names = append(names, pvc.Namespace+"/"+pvc.Name)
 		}
 	}
+
 	slices.Sort(names)
 	return names
 }
@@ -89,10 +99,12 @@ func (u *uninstallRun) forgetTransfers(ctx context.Context) error {
 			return err
 		}
 	}
+
 	all, err := transfers.List(ctx, u.home)
 	if err != nil {
 		return err
 	}
+
 	u.leftovers = append(u.leftovers, transferLeftovers(u.home.Ref(), all)...)
 	for _, t := range all {
 		if len(t.Finalizers) == 0 {
@@ -104,6 +116,7 @@ func (u *uninstallRun) forgetTransfers(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -117,6 +130,7 @@ func transferLeftovers(ref cluster.KubeconfigRef, all []v1alpha1.VolumeTransfer)
 				ref.Kubectl("-n", disk.Namespace, "delete pvc -l", v1alpha1.LabelVolumeTransfer+"="+disk.Transfer)))
 		}
 	}
+
 	for i := range all {
 		if t := &all[i]; t.Status.Phase.IsInProgress() {
 			lines = append(lines, fmt.Sprintf("The transfer of %s in namespace %s has not ended, so these PVCs may be Lost. "+

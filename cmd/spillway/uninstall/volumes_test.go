@@ -32,6 +32,7 @@ func runWithVolumes(t *testing.T) (*uninstallRun, *clustertest.Server) {
 				"{metadata: {name: "+row.pv+", "+row.metadata+"}, spec: {claimRef: {namespace: shop, name: "+row.pvc+"}}}")
 		}
 	}
+
 	return &uninstallRun{home: p.Open(t, "home"), steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, "")}, p.Home
 }
 
@@ -43,6 +44,7 @@ func TestFindVolumes_GoesByTheVolume(t *testing.T) {
 	if diff := cmp.Diff([]string{"shop/pending", "shop/provisioned"}, u.found.PVCs); diff != "" {
 		t.Errorf("PVCs that always block (-want +got):\n%s", diff)
 	}
+
 	u.found.PVCs = nil
 	err := checkSafe(u.found, uninstallOptions{pods: podsHome, force: true, evictTenants: true}, u.home)
 	if err == nil || !strings.Contains(err.Error(), "- shop/data-db-0: cloud has the only current copy") {
@@ -59,10 +61,12 @@ func TestForgetTransfers_LeavesRetainedDisks(t *testing.T) {
 	if err := u.forgetTransfers(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{"DELETE /api/v1/persistentvolumes/moved", "PATCH /apis/spillway.dev/v1alpha1/volumetransfers/db-0"}
 	if diff := cmp.Diff(want, server.Written()); diff != "" {
 		t.Errorf("writes (-want +got):\n%s", diff)
 	}
+
 	transfer, err := u.home.VolumeTransfers.Get(t.Context(), "db-0", metav1.GetOptions{})
 	if err != nil || len(transfer.Finalizers) > 0 || transfer.Status.Phase != v1alpha1.TransferCompleted {
 		t.Errorf("the transfer is %+v (%v)", transfer, err)

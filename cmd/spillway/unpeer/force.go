@@ -29,6 +29,7 @@ func (u *Run) forceRemove(ctx context.Context, r removal) error {
 			return err
 		}
 	}
+
 	if r.share {
 		if err := forceDeleteShare(ctx, r.cluster, r.peering); err != nil {
 			return err
@@ -43,6 +44,7 @@ func (u *Run) forceRemove(ctx context.Context, r removal) error {
 	if r.borrow {
 		return removeSecrets(ctx, r)
 	}
+
 	return nil
 }
 
@@ -56,6 +58,7 @@ func ForceDeleteNodes(ctx context.Context, c *cluster.Cluster, nodes []corev1.No
 			return cluster.WrapError(c, "cordon node "+nodes[i].Name, err)
 		}
 	}
+
 	for i := range nodes {
 		if err := forceDeleteNode(ctx, c, &nodes[i]); err != nil {
 			return err
@@ -70,6 +73,7 @@ func forceDeleteNode(ctx context.Context, c *cluster.Cluster, node *corev1.Node)
 	if err != nil {
 		return cluster.WrapError(c, "list the pods on node "+node.Name, err)
 	}
+
 	for i := range pods.Items {
 		pod := &pods.Items[i]
 		immediately := metav1.DeleteOptions{GracePeriodSeconds: new(int64), Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}
@@ -78,10 +82,12 @@ func forceDeleteNode(ctx context.Context, c *cluster.Cluster, node *corev1.Node)
 			return cluster.WrapError(c, fmt.Sprintf("delete pod %s/%s", pod.Namespace, pod.Name), err)
 		}
 	}
+
 	err = c.Kube.CoreV1().Nodes().Delete(ctx, node.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(node.UID))})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.WrapError(c, "delete node "+node.Name, err)
 	}
+
 	err = c.Kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Delete(ctx, node.Name, metav1.DeleteOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.WrapError(c, "delete the Lease of node "+node.Name, err)
@@ -97,15 +103,18 @@ func forceDeleteShare(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peeri
 			return err
 		}
 	}
+
 	namespaces, err := c.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 	if err != nil {
 		return cluster.WrapError(c, "list the namespaces of tenants", err)
 	}
+
 	byTenant := map[string][]string{}
 	for _, namespace := range namespaces.Items {
 		id := namespace.Labels[v1alpha1.LabelTenant]
 		byTenant[id] = append(byTenant[id], namespace.Name)
 	}
+
 	for id, names := range byTenant {
 		if id != p.Spec.ClusterID && slices.Equal(names, []string{v1alpha1.TenantNamespacePrefix + p.Name}) {
 			return ForceDeleteTenant(ctx, c, id)
@@ -178,12 +187,14 @@ func removeFinalizers(ctx context.Context, r removal) error {
 	if err != nil {
 		return cluster.WrapError(r.cluster, "read Peering "+r.peering.Name, err)
 	}
+
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
 		"finalizers": r.keptFinalizers(latest.Finalizers), "resourceVersion": latest.ResourceVersion,
 	}})
 	if err != nil {
 		return fmt.Errorf("encode finalizers of Peering %s: %w", latest.Name, err)
 	}
+
 	_, err = r.cluster.Peerings.Patch(ctx, latest.Name, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
 	if apierrors.IsNotFound(err) {

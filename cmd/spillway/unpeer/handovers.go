@@ -16,10 +16,12 @@ func (u *Run) guardHandovers(ctx context.Context, r removal) error {
 	if err != nil || s == nil {
 		return err
 	}
+
 	u.handovers = s
 	for _, line := range s.Lines() {
 		u.Steps.Note("%s", line)
 	}
+
 	if u.Options.Force {
 		return nil
 	}
@@ -31,8 +33,10 @@ func (u *Run) unlinkHandovers(ctx context.Context, r removal) {
 	if !r.endsExchange() {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(u.Options.Timeout, cluster.RequestTimeout))
 	defer cancel()
+
 	switch found, err := handover.Unlink(ctx, r.cluster, r.peering); {
 	case err != nil:
 		u.linkErrors = append(u.linkErrors, fmt.Sprintf("%s may still have objects of handovers (%s). To list them: %s", r.cluster.Title(), err,

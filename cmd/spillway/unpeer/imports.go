@@ -41,6 +41,7 @@ func (u *Run) previewImports(ctx context.Context, other RemoteLookup) {
 	case other.peering != nil:
 		u.imports = append(u.imports, readImpact(ctx, other.cluster, other.peering))
 	}
+
 	for _, impact := range u.imports {
 		for _, line := range impact.lines() {
 			u.Steps.Note("%s", line)
@@ -51,23 +52,27 @@ func (u *Run) previewImports(ctx context.Context, other RemoteLookup) {
 func readImpact(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) importImpact {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	impact := importImpact{Context: c.Context}
 	objects, err := services.List(ctx, c)
 	if err != nil {
 		impact.Error = err.Error()
 		return impact
 	}
+
 	list, err := c.Kube.DiscoveryV1().EndpointSlices(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: mcs.LabelSourceCluster})
 	if err != nil {
 		impact.Error = cluster.WrapError(c, "list EndpointSlices", err).Error()
 		return impact
 	}
+
 	remaining := map[string]int{}
 	for _, s := range cluster.Pointers(list.Items) {
 		if s.Labels[mcs.LabelSourceCluster] != clusterset.Name(p.Spec.ClusterID) {
 			remaining[s.Namespace+"/"+s.Labels[mcs.LabelServiceName]] += clusterset.CountReady([]*discoveryv1.EndpointSlice{s})
 		}
 	}
+
 	for _, i := range objects.ImportsFrom(p) {
 		if name := i.Namespace + "/" + i.Name; remaining[name] == 0 {
 			impact.Broken = append(impact.Broken, name)
@@ -87,6 +92,7 @@ func (i importImpact) lines() []string {
 		return []string{fmt.Sprintf("%s will lose the Services that it imports from its peer. They cannot be listed: %s",
 			i.Context, i.Error)}
 	}
+
 	var lines []string
 	if len(i.Broken) > 0 {
 		lines = append(lines, fmt.Sprintf("In %s, %s will stop working: %s",

@@ -28,16 +28,19 @@ func (u *Run) Locate(ctx context.Context) RemoteLookup {
 	if u.Peering.Spec.ClusterID == "" {
 		return RemoteLookup{reason: "no cluster has joined"}
 	}
+
 	if u.Options.remoteGiven {
 		if u.remote == nil {
 			return RemoteLookup{reason: u.remoteError}
 		}
 		return u.findRemotePeering(ctx, u.remote)
 	}
+
 	api := u.Peering.Spec.API
 	if api == nil {
 		return RemoteLookup{reason: "its address is not known here"}
 	}
+
 	raw, err := cluster.Load(u.Options.Remote.Kubeconfig)
 	if err != nil {
 		return RemoteLookup{reason: err.Error()}
@@ -57,6 +60,7 @@ func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha
 		if slices.Contains(unreachable, at) {
 			continue
 		}
+
 		c, err := connect(ctx, raw, u.Options.Remote.WithContext(name))
 		switch {
 		case err == nil && c.ID == u.Peering.Spec.ClusterID:
@@ -68,6 +72,7 @@ func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha
 		case cluster.IsUnreachable(err):
 			unreachable = append(unreachable, at)
 		}
+
 		if result.reason == "" {
 			result.reason = err.Error()
 		}
@@ -75,6 +80,7 @@ func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha
 			result.context = name
 		}
 	}
+
 	if result.reason == "" {
 		result.reason = fmt.Sprintf("no context of the kubeconfig is known to point at %s (cluster id %s)", api.Server,
 			u.Peering.Spec.ClusterID)
@@ -98,6 +104,7 @@ func connect(ctx context.Context, raw *clientcmdapi.Config, ref cluster.Kubeconf
 func (u *Run) findRemotePeering(ctx context.Context, c *cluster.Cluster) RemoteLookup {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	c.Role = "provider"
 	if !isBorrowing(u.Peering) {
 		c.Role = "consumer"
@@ -105,10 +112,12 @@ func (u *Run) findRemotePeering(ctx context.Context, c *cluster.Cluster) RemoteL
 	if err := cluster.ReadID(ctx, u.Home); err != nil {
 		return RemoteLookup{reason: err.Error()}
 	}
+
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return RemoteLookup{reason: cluster.WrapError(c, "list Peerings", err).Error()}
 	}
+
 	for i := range list.Items {
 		if list.Items[i].Spec.ClusterID == u.Home.ID {
 			return RemoteLookup{cluster: c, peering: &list.Items[i]}
@@ -155,6 +164,7 @@ func (u *Run) remoteArgs() (ref cluster.KubeconfigRef, name string) {
 	case u.Options.remoteGiven && u.Options.Remote.Context != "":
 		context = u.Options.Remote.Context
 	}
+
 	switch {
 	case u.other.peering != nil:
 		name = " " + u.other.peering.Name

@@ -51,9 +51,11 @@ func predictPodImpact(pods []corev1.Pod) podImpact {
 			f.Lost = append(f.Lost, pod.Namespace+"/"+pod.Name)
 		}
 	}
+
 	for controller, n := range counts {
 		f.Recreated = append(f.Recreated, controllerPods{controller, n})
 	}
+
 	slices.SortFunc(f.Recreated, func(a, b controllerPods) int { return strings.Compare(a.Controller, b.Controller) })
 	sort.Strings(f.Lost)
 	return f
@@ -75,6 +77,7 @@ func (f podImpact) lines() []string {
 	if f.Total == 0 {
 		return []string{"No pods are on the virtual node."}
 	}
+
 	var lines []string
 	if len(f.Recreated) > 0 {
 		total := 0
@@ -86,13 +89,16 @@ func (f podImpact) lines() []string {
 		lines = append(lines, fmt.Sprintf("%s will be deleted and recreated elsewhere: %s", console.Plural(total, "pod"),
 			strings.Join(parts, ", ")))
 	}
+
 	if len(f.Lost) > 0 {
 		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(f.Lost), "pod"),
 			strings.Join(f.Lost, ", ")))
 	}
+
 	for _, s := range f.Pending[:min(len(f.Pending), 5)] {
 		lines = append(lines, fmt.Sprintf("The replacement of %s would stay Pending: %s", s.Pod, s.Reason))
 	}
+
 	if more := len(f.Pending) - 5; more > 0 {
 		lines = append(lines, console.Plural(more, "other pod")+" would also stay Pending")
 	}
@@ -104,6 +110,7 @@ func (f podImpact) lines() []string {
 		lines = append(lines, fmt.Sprintf("%s already terminated; their objects and logs will be deleted",
 			console.Plural(f.Finished, "pod")))
 	}
+
 	return lines
 }
 

@@ -27,12 +27,14 @@ func (u *Run) Remove(ctx context.Context, lookup <-chan RemoteLookup) error {
 		<-lookup
 		return err
 	}
+
 	if !home.borrow {
 		u.other = <-lookup
 		u.printRemote()
 		if err := u.removeAtPeer(ctx); err != nil {
 			return err
 		}
+
 		consumerRemoved := u.other.peering != nil && len(u.Leftovers) == 0
 		if consumerRemoved && u.Options.Force && u.hasDataInProvider(ctx, u.other.cluster, u.other.peering) {
 			u.Leftovers = append(u.Leftovers, formatProviderLeftover(u.Home.Ref(), " "+u.Peering.Name), removalDeletesData)
@@ -42,18 +44,22 @@ func (u *Run) Remove(ctx context.Context, lookup <-chan RemoteLookup) error {
 		if err := u.removeAt(ctx, home, alive); err != nil {
 			return err
 		}
+
 		u.printSummary()
 		return nil
 	}
+
 	if err := u.removeAt(ctx, home, alive); err != nil {
 		<-lookup
 		return err
 	}
+
 	u.other = <-lookup
 	u.printRemote()
 	if err := u.removeAtPeer(ctx); err != nil {
 		return err
 	}
+
 	u.printSummary()
 	return nil
 }
@@ -72,10 +78,12 @@ func (u *Run) checkRemovable(ctx context.Context, r removal) (alive bool, err er
 	if err := cluster.CheckPermissions(ctx, r.cluster, permissions); err != nil {
 		return false, err
 	}
+
 	alive, reason, err := cluster.ControllerAlive(ctx, r.cluster, !u.Options.Force)
 	if err != nil || alive || u.Options.Force {
 		return alive, err
 	}
+
 	p := cluster.NoControllerError(r.cluster, reason)
 	p.Action = console.Sentence(p.Action) +
 		" Or repeat the command with --force, which removes everything from here without a grace period for pods."
@@ -88,6 +96,7 @@ func (u *Run) removeAtPeer(ctx context.Context) error {
 	if u.Peering.Spec.ClusterID == "" {
 		return nil
 	}
+
 	presumedToShare := u.other.cluster == nil && isBorrowing(u.Peering)
 	knownToShare := u.other.peering != nil && u.other.peering.Spec.Share != nil
 	mayShare := presumedToShare || knownToShare
@@ -103,10 +112,12 @@ func (u *Run) removeAtPeer(ctx context.Context) error {
 		u.Steps.Note("The cluster of context %q has no Peering for this one: nothing to remove there.", u.other.cluster.Context)
 		return nil
 	}
+
 	r := removalAtPeer(u.other.cluster, u.other.peering, u.Options.borrowOnly)
 	if !r.borrow && !r.share {
 		return nil
 	}
+
 	alive, err := u.checkRemovable(ctx, r)
 	if err == nil && !u.peerGuarded {
 		err = u.guardVolumes(ctx, r)
@@ -127,6 +138,7 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) (err error) {
 			u.unlinkHandovers(ctx, r)
 		}
 	}()
+
 	c := r.cluster
 	name := r.peering.Name
 	if !alive {
@@ -135,6 +147,7 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) (err error) {
 		}
 		return u.Steps.Run(c.Role+": Peering "+name+" is gone", func() (string, error) { return "by force", u.forceRemove(ctx, r) })
 	}
+
 	err = u.Steps.Run(c.Role+": removal of "+name+" started", func() (string, error) { return u.startRemoval(ctx, r) })
 	if err != nil {
 		return err
@@ -150,6 +163,7 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) (err error) {
 			return err
 		}
 	}
+
 	err = u.Steps.Run(c.Role+": Peering "+name+" "+r.goal(), func() (string, error) { return "", u.waitForRemoval(ctx, r) })
 	if err != nil || !r.borrow {
 		return err
@@ -167,13 +181,16 @@ func (u *Run) startRemoval(ctx context.Context, r removal) (string, error) {
 		u.Steps.Changed = u.Steps.Changed || err == nil
 		return "", cluster.WrapError(c, "change Peering "+p.Name, err)
 	}
+
 	if p.DeletionTimestamp != nil {
 		return "already in progress", nil
 	}
+
 	err := c.Peerings.Delete(ctx, p.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(p.UID))})
 	if apierrors.IsNotFound(err) {
 		return "already gone", nil
 	}
+
 	u.Steps.Changed = u.Steps.Changed || err == nil
 	return "", cluster.WrapError(c, "delete Peering "+p.Name, err)
 }
@@ -185,6 +202,7 @@ func (u *Run) waitForNodesRemoved(ctx context.Context, r removal) error {
 	if err != nil {
 		return err
 	}
+
 	for i := range nodes {
 		node := nodes[i].Name
 		err := u.Steps.Run(r.cluster.Role+": no pods on node "+node,
@@ -193,6 +211,7 @@ func (u *Run) waitForNodesRemoved(ctx context.Context, r removal) error {
 			return err
 		}
 	}
+
 	for i := range nodes {
 		node := nodes[i].Name
 		err := u.Steps.Run(r.cluster.Role+": node "+node+" is gone", func() (string, error) { return "", u.waitForNodeGone(ctx, r, node) })
@@ -213,17 +232,21 @@ func (u *Run) waitForPodsGone(ctx context.Context, c *cluster.Cluster, node stri
 				left = append(left, name)
 			}
 		}
+
 		total = max(total, len(left))
 		if len(left) == 0 {
 			return true
 		}
+
 		u.Steps.Progress("%s left on node %s", console.Plural(len(left), "pod"), node)
 		return false
 	})
+
 	slices.Sort(left)
 	if len(left) > 5 {
 		left = append(left[:5], "…")
 	}
+
 	return console.Plural(total, "pod") + " deleted", u.wrapWaitError(ctx, c, err,
 		fmt.Sprintf("pods are still on node %s: %s", node, strings.Join(left, ", ")))
 }
@@ -255,6 +278,7 @@ func (u *Run) waitForPeering(ctx context.Context, r removal, pending func(latest
 		if r.isFinished(latest) {
 			return true
 		}
+
 		status = pending(latest)
 		if status == "" {
 			return true
@@ -263,6 +287,7 @@ func (u *Run) waitForPeering(ctx context.Context, r removal, pending func(latest
 			peerings.Condition(latest, v1alpha1.ConditionTenantRemoved)); blocked != nil {
 			status = blocked.Message
 		}
+
 		u.Steps.Progress("%s", status)
 		if u.Options.Force && needsAbandon(latest) {
 			patchErr = u.abandonVolumes(ctx, r)
@@ -272,6 +297,7 @@ func (u *Run) waitForPeering(ctx context.Context, r removal, pending func(latest
 	if patchErr != nil {
 		return patchErr
 	}
+
 	return u.wrapWaitError(ctx, r.cluster, err, status)
 }
 
@@ -309,10 +335,12 @@ func removeSecret(ctx context.Context, r removal, name string) error {
 	if err != nil {
 		return cluster.WrapError(r.cluster, "read Secret "+name, err)
 	}
+
 	isPeering := func(owner metav1.OwnerReference) bool { return owner.UID == r.peering.UID }
 	if secret.Annotations[v1alpha1.AnnotationPeering] != r.peering.Name && !slices.ContainsFunc(secret.OwnerReferences, isPeering) {
 		return nil
 	}
+
 	err = secrets.Delete(ctx, secret.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(secret.UID))})
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) || apierrors.IsConflict(err) {
 		return nil
@@ -331,6 +359,7 @@ func (u *Run) printSummary() {
 	for _, line := range u.linkErrors {
 		u.Steps.Headline("%s", line)
 	}
+
 	if u.Embedded {
 		return
 	}

@@ -23,6 +23,7 @@ const DiscardEffect = "aborts these transfers and permanently discards the data 
 func (r removal) blockers(ctx context.Context) (blockers []transfers.Blocker, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
 	defer cancel()
+
 	if r.borrow {
 		if blockers, err = transfers.AtConsumer(ctx, r.cluster, r.peering.Name); err != nil {
 			return nil, err
@@ -31,6 +32,7 @@ func (r removal) blockers(ctx context.Context) (blockers []transfers.Blocker, er
 	if !r.share || r.peering.Spec.ClusterID == "" { // without an ID, AtProvider returns the volumes of all tenants
 		return blockers, nil
 	}
+
 	twins, err := transfers.AtProvider(ctx, r.cluster, r.peering.Spec.ClusterID)
 	return append(blockers, twins...), err
 }
@@ -48,6 +50,7 @@ func (u *Run) guardVolumes(ctx context.Context, r removal) error {
 	case err != nil:
 		u.Steps.Note("Volumes that are not listed here may be lost: %s", err)
 	}
+
 	transfers.PrintLosses(u.Steps, blockers)
 	return nil
 }
@@ -62,11 +65,13 @@ func (u *Run) guardBeforeChange(ctx context.Context, lookup chan RemoteLookup) e
 	if err := u.guardVolumes(ctx, home); err != nil || home.borrow {
 		return err
 	}
+
 	other := <-lookup
 	lookup <- other
 	if other.peering == nil {
 		return nil
 	}
+
 	u.peerGuarded = true
 	peer := removalAtPeer(other.cluster, other.peering, u.Options.borrowOnly)
 	if err := u.guardHandovers(ctx, peer); err != nil {
@@ -80,6 +85,7 @@ func (u *Run) discardAtConsumer(ctx context.Context, r removal, alive bool) erro
 	if !u.Options.DiscardVolumes || !r.borrow {
 		return nil
 	}
+
 	return u.Steps.Run(r.cluster.Role+": transferred volumes are discarded", func() (string, error) {
 		status := "transferred volumes are left"
 		err := wait.PollUntilContextCancel(ctx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {

@@ -139,6 +139,7 @@ func (w *Options) complete() error {
 	if err := console.CheckTimeout(w.Timeout); err != nil {
 		return err
 	}
+
 	w.remoteGiven = w.Remote != cluster.KubeconfigRef{}
 	w.Remote = cluster.RemoteRef(w.Local, w.Remote)
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
@@ -156,11 +157,13 @@ func (u *Run) result() *unpeerResult {
 	if u.Peering == nil {
 		return result
 	}
+
 	home := cluster.SideOf(u.Home, u.Peering.Name)
 	other := cluster.SideOf(u.other.cluster, "")
 	if u.other.peering != nil {
 		other.Peering = u.other.peering.Name
 	}
+
 	result.Consumer = home
 	result.Provider = other
 	if !isBorrowing(u.Peering) {
@@ -168,9 +171,11 @@ func (u *Run) result() *unpeerResult {
 		result.Provider = home
 		return result
 	}
+
 	for _, node := range u.nodes {
 		result.Nodes = append(result.Nodes, node.Name)
 	}
+
 	result.Pods = &u.podImpact
 	return result
 }
@@ -178,6 +183,7 @@ func (u *Run) result() *unpeerResult {
 func (u *Run) run(parent context.Context, term console.Terminal) error {
 	ctx, cancel := context.WithTimeout(parent, u.Options.Timeout)
 	defer cancel()
+
 	if err := u.open(ctx); err != nil {
 		return err
 	}
@@ -191,12 +197,14 @@ func (u *Run) run(parent context.Context, term console.Terminal) error {
 		return console.Problemf("Check --context. This cluster is the provider.", "the Peering %q of %s borrows nothing",
 			u.Peering.Name, u.Home.Title())
 	}
+
 	lookup := make(chan RemoteLookup, 1)
 	go func() { lookup <- u.Locate(ctx) }() // can take seconds if the peer is down, which must not delay the pods
 	if err := u.preview(ctx); err != nil {
 		<-lookup
 		return err
 	}
+
 	asks := !u.Options.yes && u.Peering.Spec.ClusterID != "" && console.IsInteractive()
 	u.previewPeer(ctx, lookup, asks || u.Options.dryRun)
 	refusal := u.guardBeforeChange(ctx, lookup)
@@ -209,15 +217,18 @@ func (u *Run) run(parent context.Context, term console.Terminal) error {
 		u.Steps.Headline("This was a dry run: nothing was changed.")
 		return nil
 	}
+
 	if refusal == nil && !u.Options.Force {
 		refusal = u.podImpact.checkSafe(u.Peering.Name)
 	}
+
 	if refusal == nil && asks {
 		refusal = console.RequireConfirmation(parent, term, u.Steps,
 			fmt.Sprintf("Remove the peering %s from %s at %s, with all that is listed above?", u.Peering.Name, u.Home.Title(), u.Home.Server))
 		ctx, cancel = context.WithTimeout(parent, u.Options.Timeout) // the time to answer does not count
 		defer cancel()
 	}
+
 	if refusal != nil {
 		<-lookup
 		return refusal
@@ -232,6 +243,7 @@ func (u *Run) previewPeer(ctx context.Context, lookup chan RemoteLookup, withPVC
 	if !endsExchange && !withPVCs {
 		return
 	}
+
 	other := <-lookup // the peer's imports have to be read before the removal withdraws them
 	lookup <- other
 	if endsExchange {
@@ -262,6 +274,7 @@ func (u *Run) probe(ctx context.Context) (string, error) {
 	if u.remote == nil {
 		return u.Home.Server, cluster.Probe(ctx, u.Home)
 	}
+
 	var remoteErr error
 	err := cluster.ForBoth(u.Home, u.remote, func(c *cluster.Cluster) error {
 		if c == u.Home {
@@ -275,6 +288,7 @@ func (u *Run) probe(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var p *console.Problem
 	if errors.As(remoteErr, &p) {
 		if p.Cause != nil && !cluster.IsUnreachable(p.Cause) {
@@ -289,14 +303,17 @@ func (u *Run) probe(ctx context.Context) (string, error) {
 func (u *Run) findPeering(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	list, err := u.Home.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return "", cluster.WrapError(u.Home, "list Peerings", err)
 	}
+
 	peering, err := peerings.Pick(u.Home, list.Items, u.Options.Name, u.remote)
 	if err != nil {
 		return "", err
 	}
+
 	u.Home.Role = "provider"
 	if isBorrowing(peering) {
 		u.Home.Role = "consumer"
@@ -304,6 +321,7 @@ func (u *Run) findPeering(ctx context.Context) (string, error) {
 	if u.remoteError != "" {
 		u.remote = nil
 	}
+
 	u.Peering = peering
 	return fmt.Sprintf("%s (%s)", peering.Name, peerings.RoleOf(peering)), nil
 }
@@ -312,6 +330,7 @@ func (u *Run) findPeering(ctx context.Context) (string, error) {
 func (u *Run) preview(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
 	defer cancel()
+
 	if u.Peering.Spec.ClusterID == "" {
 		u.Steps.Note("No cluster has joined, so no pods or volumes are affected. An open invitation stops working.")
 		return nil
@@ -327,10 +346,12 @@ func (u *Run) preview(ctx context.Context) error {
 			return err
 		}
 	}
+
 	nodes, err := cluster.VirtualNodes(ctx, u.Home, u.Peering.Name)
 	if err != nil {
 		return err
 	}
+
 	u.nodes = nodes
 	var bound []corev1.Pod
 	for _, node := range nodes {
@@ -340,12 +361,14 @@ func (u *Run) preview(ctx context.Context) error {
 		}
 		bound = append(bound, slices.DeleteFunc(pods.Items, func(pod corev1.Pod) bool { return cluster.IsDaemonSetPod(&pod) })...)
 	}
+
 	u.podImpact = predictPodImpact(bound)
 	if len(u.podImpact.Recreated) > 0 {
 		if u.podImpact.Pending, u.podImpact.Migrations, err = drain.PredictUnpeer(ctx, u.Home, u.Peering.Name, nodes); err != nil {
 			return err
 		}
 	}
+
 	for _, line := range u.podImpact.lines() {
 		u.Steps.Note("%s", line)
 	}
@@ -362,6 +385,7 @@ func (u *Run) previewTwins(ctx context.Context) error {
 		u.Steps.Note("No pods of that consumer run here.")
 		return nil
 	}
+
 	u.Steps.Note("%s of that consumer run here and will be terminated.", console.Plural(len(twins.Items), "pod"))
 	return nil
 }

@@ -46,6 +46,7 @@ func (u *Run) hasDataInProvider(ctx context.Context, consumer *cluster.Cluster, 
 	if slices.Contains(u.abandoned, consumer) || p.Annotations[v1alpha1.AnnotationAbandonVolumes] == "true" {
 		return true
 	}
+
 	pvs, err := consumer.Kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + p.Name})
 	if err != nil {
 		// Without --force, the controller has waited for the volumes.
@@ -65,16 +66,19 @@ func (u *Run) previewPVCs(ctx context.Context, c *cluster.Cluster, p *v1alpha1.P
 		whose = "this cluster"
 		where = "in " + c.Context
 	}
+
 	pvcs, err := c.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + p.Spec.ClusterID})
 	if err != nil {
 		u.Steps.Note("Any PVCs of %s will be deleted %s: %s", whose, where, cluster.WrapError(c, "list PersistentVolumeClaims", err))
 		return
 	}
+
 	var names []string
 	for _, pvc := range pvcs.Items {
 		names = append(names, pvc.Namespace+"/"+pvc.Name)
 	}
+
 	if len(names) > 0 {
 		u.Steps.Note("%s of %s will be deleted %s, with the data: %s", console.Plural(len(names), "PVC"), whose, where,
 			console.JoinNames(names, 5))

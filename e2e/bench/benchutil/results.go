@@ -29,5 +29,6 @@ func Write(path string, results any) error {
 	if err := os.WriteFile(path, append(data, '\n'), 0o644); err != nil {
 		return fmt.Errorf("write results: %w", err)
 	}
+
 	return nil
 }

@@ -64,12 +64,14 @@ func run(ctx context.Context, args []string) (err error) {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
+
 	clusters := append(lab.DefaultClusters(4), lab.ClusterOptions{Name: hungPeer, Simulated: []lab.NodeGroup{{Count: 4}}})
 	l, err := lab.Up(ctx, lab.Options{Clusters: clusters, Progress: os.Stderr})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.Down(context.WithoutCancel(ctx))) }()
+
 	b := &testbed{pods: *pods}
 	if err := b.setUp(ctx, l); err != nil {
 		return err
@@ -88,16 +90,19 @@ func (b *testbed) setUp(ctx context.Context, l *lab.Lab) (err error) {
 	if b.hung, err = kubernetes.NewForConfig(l.Cluster(hungPeer).Config()); err != nil {
 		return err
 	}
+
 	dir, err := lab.BuildSpillway(ctx, os.Stderr)
 	if err != nil {
 		return err
 	}
+
 	for _, peer := range []string{healthyPeer, hungPeer} {
 		out, err := exec.CommandContext(ctx, filepath.Join(dir, "spillway"), "peer", "--kubeconfig", l.Kubeconfig(), "--context", home, "--remote-context", peer).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("peer with %s: %w\n%s", peer, err, out)
 		}
 	}
+
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	_, err = b.home.CoreV1().Namespaces().Create(ctx, ns, metav1.CreateOptions{})
 	return err
@@ -111,6 +116,7 @@ func (b *testbed) measure(ctx context.Context, rounds int) error {
 		if err != nil {
 			return err
 		}
+
 		hungTime, err := b.measureStartupWithHungPeer(ctx)
 		if err != nil {
 			return err
@@ -120,6 +126,7 @@ func (b *testbed) measure(ctx context.Context, rounds int) error {
 			withHungPeer = append(withHungPeer, hungTime)
 		}
 	}
+
 	slices.Sort(baseline)
 	slices.Sort(withHungPeer)
 	ratio := withHungPeer[rounds/2].Seconds() / baseline[rounds/2].Seconds()
@@ -127,6 +134,7 @@ func (b *testbed) measure(ctx context.Context, rounds int) error {
 	if ratio > maxRatio {
 		status = "missed"
 	}
+
 	fmt.Printf("%d pods for a healthy peer, Ready after (median of %d): %s; while %d for another hang: %s\n", b.pods, rounds,
 		baseline[rounds/2].Round(time.Millisecond), b.pods, withHungPeer[rounds/2].Round(time.Millisecond))
 	fmt.Printf("ratio %.2f   target: at most %.2f   %s\n", ratio, maxRatio, status)
@@ -148,6 +156,7 @@ func (b *testbed) measureStartupWithHungPeer(ctx context.Context) (elapsed time.
 	if elapsed, err = b.measureStartup(ctx); err != nil {
 		return 0, err
 	}
+
 	return elapsed, b.deleteDeployment(ctx, hungPeer)
 }
 

@@ -58,6 +58,7 @@ func run(ctx context.Context, args []string) (err error) {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
+
 	l, err := lab.Up(ctx, lab.Options{Clusters: lab.DefaultClusters(1), Progress: os.Stderr})
 	if err != nil {
 		return err
@@ -68,6 +69,7 @@ func run(ctx context.Context, args []string) (err error) {
 			err = e
 		}
 	}()
+
 	b, err := newTestbed(ctx, l)
 	if err != nil {
 		return err
@@ -80,27 +82,33 @@ func newTestbed(ctx context.Context, l *lab.Lab) (*testbed, error) {
 	if err := l.StartSpillway(ctx, lab.SpillwayOptions{}); err != nil {
 		return nil, err
 	}
+
 	clusters := l.Clusters()
 	home, err := kubernetes.NewForConfig(clusters[0].Config())
 	if err != nil {
 		return nil, err
 	}
+
 	peer, err := kubernetes.NewForConfig(clusters[1].Config())
 	if err != nil {
 		return nil, err
 	}
+
 	dir, err := lab.BuildSpillway(ctx, os.Stderr)
 	if err != nil {
 		return nil, err
 	}
+
 	out, err := exec.CommandContext(ctx, filepath.Join(dir, "spillway"), "peer", "--kubeconfig", l.Kubeconfig(), "--context", clusters[0].Name(), "--remote-context", clusters[1].Name()).CombinedOutput()
 	if err != nil {
 		return nil, fmt.Errorf("peer: %w\n%s", err, out)
 	}
+
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	if _, err := home.CoreV1().Namespaces().Create(ctx, ns, metav1.CreateOptions{}); err != nil {
 		return nil, err
 	}
+
 	b := &testbed{home: home, peer: peer}
 	return b, b.waitReady(ctx)
 }
@@ -112,6 +120,7 @@ func (b *testbed) waitReady(ctx context.Context) error {
 		if err != nil {
 			return false, err
 		}
+
 		for _, ns := range list.Items {
 			if ns.Annotations[v1alpha1.AnnotationOriginNamespace] == namespace {
 				b.tenantNamespace = ns.Name
@@ -122,11 +131,14 @@ func (b *testbed) waitReady(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("wait for the tenant namespace: %w", err)
 	}
+
 	if err := b.startInformers(ctx); err != nil {
 		return err
 	}
+
 	timeoutCtx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
+
 	if _, err := b.measureService(timeoutCtx, "first", 1); err != nil {
 		return fmt.Errorf("wait for the first Service to be reflected: %w", err)
 	}
@@ -138,14 +150,17 @@ func (b *testbed) measure(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
+
 	loaded, err := b.measureUnderLoad(ctx, o)
 	if err != nil {
 		return err
 	}
+
 	large, err := b.measureSequential(ctx, "many", o.largeCount, 1000)
 	if err != nil {
 		return err
 	}
+
 	for _, row := range []struct {
 		name  string
 		got   time.Duration
@@ -161,6 +176,7 @@ func (b *testbed) measure(ctx context.Context, o options) error {
 		}
 		fmt.Printf("%-50s %8s   target: at most %6s   %s\n", row.name, row.got.Round(100*time.Microsecond), row.bound, verdict)
 	}
+
 	fmt.Printf("under load: median %s, p90 %s, slowest %s\n", percentile(loaded, 50).Round(time.Millisecond), percentile(loaded, 90).Round(time.Millisecond), percentile(loaded, 100).Round(time.Millisecond))
 	return nil
 }

@@ -45,6 +45,7 @@ func (b *testbed) startInformers(ctx context.Context) error {
 			}
 		},
 	})
+
 	services := informer.New(informer.Options[*corev1.Service]{
 		Name: "services", ListWatch: informer.ListWatch(b.peer, b.peer.CoreV1().Services(b.tenantNamespace), nil),
 		Changed: func(before, now *corev1.Service) {
@@ -53,6 +54,7 @@ func (b *testbed) startInformers(ctx context.Context) error {
 			}
 		},
 	})
+
 	go slices.Run(ctx)
 	go services.Run(ctx)
 	for _, synced := range []<-chan struct{}{slices.Synced(), services.Synced()} {
@@ -90,10 +92,12 @@ func (b *testbed) measureService(ctx context.Context, name string, endpoints int
 	for _, s := range list {
 		arrivals = append(arrivals, b.expect(s.Name))
 	}
+
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}}}
 	if _, err := b.home.CoreV1().Services(namespace).Create(ctx, svc, metav1.CreateOptions{}); err != nil {
 		return 0, fmt.Errorf("create Service %s: %w", name, err)
 	}
+
 	var start time.Time
 	for _, s := range list {
 		start = time.Now()
@@ -101,6 +105,7 @@ func (b *testbed) measureService(ctx context.Context, name string, endpoints int
 			return 0, fmt.Errorf("create EndpointSlice %s: %w", s.Name, err)
 		}
 	}
+
 	var last time.Time
 	for _, c := range arrivals {
 		select {
@@ -112,6 +117,7 @@ func (b *testbed) measureService(ctx context.Context, name string, endpoints int
 			return 0, ctx.Err()
 		}
 	}
+
 	return last.Sub(start), nil
 }
 
@@ -130,9 +136,11 @@ func newEndpointSlices(service string, endpoints int) []*discoveryv1.EndpointSli
 				Addresses: []string{addr.String()}, Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(true)}, NodeName: ptr.To("east-node-1"),
 			})
 		}
+
 		endpoints -= len(s.Endpoints)
 		out = append(out, s)
 	}
+
 	return out
 }
 
@@ -158,12 +166,14 @@ func (b *testbed) measureUnderLoad(ctx context.Context, o options) ([]time.Durat
 	var lastErr error
 	tick := time.NewTicker(time.Second / time.Duration(o.rate))
 	defer tick.Stop()
+
 	for i := range o.count {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
+
 		wg.Go(func() {
 			latency, err := b.measureService(ctx, fmt.Sprintf("load-%d", i), 100)
 			mu.Lock()
@@ -174,6 +184,7 @@ func (b *testbed) measureUnderLoad(ctx context.Context, o options) ([]time.Durat
 			out = append(out, latency)
 		})
 	}
+
 	wg.Wait()
 	return sorted(out), lastErr
 }

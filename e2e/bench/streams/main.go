@@ -64,6 +64,7 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 		fmt.Fprintln(w, "Invalid arguments. See -help.")
 		return o, errUsage
 	}
+
 	return o, nil
 }
 
@@ -77,23 +78,28 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 		fmt.Fprintln(out, "Streams are not measured: "+strings.Join(missing, "; "))
 		return nil
 	}
+
 	d, err := framework.Start(ctx, framework.Options{Progress: progress})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Down(context.WithoutCancel(ctx))) }()
+
 	b, err := newTestbed(ctx, d, o.lines)
 	if err != nil {
 		return err
 	}
+
 	r := newResult(time.Now())
 	if err := b.measure(ctx, o, r); err != nil {
 		return err
 	}
+
 	fmt.Fprint(out, render(r))
 	if err := benchutil.Write(o.jsonPath, r); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(progress, "Results are in %s.\n", o.jsonPath)
 	return nil
 }

@@ -15,6 +15,7 @@ func TestRender(t *testing.T) {
 		r.LogMBps.add(80*f, 100*f)
 		r.ExecMs.add(131*f, 100*f)
 	}
+
 	got := render(r)
 	for _, want := range []string{"2026-01-02", "160.0 MB/s    200.0 MB/s       0.80 ×  at least 0.80  met", "1.31 ×  at most 1.30   missed"} {
 		if !strings.Contains(got, want) {
@@ -34,6 +35,7 @@ func TestMeasureBoth_AlternatesOrder(t *testing.T) {
 			t.Error(home, provider, err)
 		}
 	}
+
 	if !order[0] || order[1] || order[2] || !order[3] {
 		t.Error(order)
 	}

@@ -50,20 +50,24 @@ func newTestbed(ctx context.Context, d *framework.ClusterPair, lines int) (*test
 	if _, err := d.Home.CoreV1().Pods(namespace).Create(ctx, newPod(lines), metav1.CreateOptions{}); err != nil {
 		return nil, err
 	}
+
 	remote, err := d.TenantNamespace(ctx, namespace)
 	if err != nil {
 		return nil, err
 	}
+
 	b := &testbed{
 		home:     apiServer{d.Lab.Cluster(framework.East).Config(), d.Home, namespace},
 		provider: apiServer{d.Lab.Cluster(framework.West).Config(), d.Provider, remote},
 		logBytes: int64(lines) * lineBytes,
 	}
+
 	err = framework.PollUntil(ctx, 4*framework.DefaultTimeout, func(ctx context.Context) error {
 		p, err := d.Home.CoreV1().Pods(namespace).Get(ctx, podName, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
+
 		for _, c := range p.Status.ContainerStatuses {
 			if c.Name == "log" && c.State.Terminated != nil {
 				return nil
@@ -99,6 +103,7 @@ func (b *testbed) measure(ctx context.Context, o options, r *result) error {
 			r.LogMBps.add(home, provider)
 		}
 	}
+
 	for i := range o.execs + 1 {
 		home, provider, err := measureBoth(i, func(home bool) (float64, error) { return b.measureExec(ctx, home) })
 		if err != nil {
@@ -108,6 +113,7 @@ func (b *testbed) measure(ctx context.Context, o options, r *result) error {
 			r.ExecMs.add(home, provider)
 		}
 	}
+
 	return nil
 }
 
@@ -123,6 +129,7 @@ func measureBoth(i int, measure func(home bool) (float64, error)) (home, provide
 			provider = value
 		}
 	}
+
 	return home, provider, nil
 }
 
@@ -142,6 +149,7 @@ func (b *testbed) measureLog(ctx context.Context, home bool) (float64, error) {
 		return 0, fmt.Errorf("read the log: %w", err)
 	}
 	defer in.Close()
+
 	n, err := io.Copy(io.Discard, in)
 	if err != nil {
 		return 0, fmt.Errorf("read the log: %w", err)
@@ -158,6 +166,7 @@ func (b *testbed) measureExec(ctx context.Context, home bool) (float64, error) {
 	u := server.kube.CoreV1().RESTClient().Post().Resource("pods").Namespace(server.namespace).Name(podName).SubResource("exec").
 		VersionedParams(&corev1.PodExecOptions{Container: "main", Command: []string{"/app", "true"}, Stdout: true, Stderr: true}, scheme.ParameterCodec).URL()
 	start := time.Now()
+
 	executor, err := remotecommand.NewWebSocketExecutor(server.config, "GET", u.String())
 	if err != nil {
 		return 0, err

@@ -23,26 +23,31 @@ func TestRun_MeasuresEverything(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: network namespaces")
 	}
+
 	var out strings.Builder
 	jsonPath := filepath.Join(t.TempDir(), "figures.json")
 	args := []string{"-rounds", "1", "-pairs", "2", "-other-pairs", "1", "-duration", "50ms", "-count", "20", "-peers", "20", "-idle", "1s", "-idle-peers", "5", "-json", jsonPath}
 	if err := run(t.Context(), args, &out, io.Discard); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Log("\n" + out.String())
 	for _, want := range []string{"20 peers", "5 idle peers", "pod to pod, against wireguard-go pod to pod", "offloads true", "timer slack 5ms"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in the table", want)
 		}
 	}
+
 	data, err := os.ReadFile(jsonPath)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got result
 	if err := json.Unmarshal(data, &got); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range comparisons(options{pairs: 1, otherPairs: 1}) {
 		rounds := got.Comparisons[c.subject.name]
 		if compare(rounds, bitsPerSecond).count == 0 || compare(rounds, cpuPerGB).count == 0 {
@@ -59,11 +64,13 @@ func TestCall_IgnoresWhatTheChildLogs(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: network namespaces")
 	}
+
 	c, err := startChild(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.stop()
+
 	if _, err := c.call(request{Bare: &bareDevice{MTU: innerMTU}}); err == nil || !strings.HasPrefix(err.Error(), "configure wireguard-go") {
 		t.Errorf("error %v, want the child's own", err)
 	}
@@ -104,6 +111,7 @@ func TestCompare(t *testing.T) {
 				}
 				rounds = append(rounds, r)
 			}
+
 			if got := compare(rounds, cpuPerGB).String(); got != row.want {
 				t.Errorf("%s: %s, want %s", name, got, row.want)
 			}

@@ -39,14 +39,17 @@ func startChild(ctx context.Context) (*child, error) {
 	c.cmd.Stdout = os.Stderr
 	c.cmd.Stderr = os.Stderr
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS, Setpgid: true}
+
 	var err error
 	if c.in, err = c.cmd.StdinPipe(); err != nil {
 		return nil, fmt.Errorf("start a node: %w", err)
 	}
+
 	out, childEnd, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start a node: %w", err)
 	}
+
 	c.out = out
 	c.responses = json.NewDecoder(out)
 	c.cmd.ExtraFiles = []*os.File{childEnd}
@@ -56,6 +59,7 @@ func startChild(ctx context.Context) (*child, error) {
 		_ = out.Close()
 		return nil, fmt.Errorf("start a node: %w", err)
 	}
+
 	ns, err := netns.GetFromPid(c.pid())
 	if err == nil {
 		defer ns.Close()
@@ -71,6 +75,7 @@ func startChild(ctx context.Context) (*child, error) {
 		c.stop()
 		return nil, fmt.Errorf("enter network namespace of node: %w", err)
 	}
+
 	return c, nil
 }
 
@@ -102,6 +107,7 @@ func (c *child) call(req request) (response, error) {
 	if resp.Error != "" {
 		return resp, errors.New(resp.Error)
 	}
+
 	return resp, nil
 }
 
@@ -119,10 +125,12 @@ func (c *child) addAddress(name string, p netip.Prefix) error {
 	if err != nil {
 		return fmt.Errorf("find link %s: %w", name, err)
 	}
+
 	a, err := netlink.ParseAddr(p.String())
 	if err != nil {
 		return err
 	}
+
 	a.Flags = unix.IFA_F_NODAD
 	if err := c.handle.AddrAdd(l, a); err != nil {
 		return fmt.Errorf("add address %s to %s: %w", p, name, err)
@@ -143,10 +151,12 @@ func (c *child) addRoute(p route) error {
 	if err != nil {
 		return fmt.Errorf("find link %s: %w", p.link, err)
 	}
+
 	dst, err := netlink.ParseIPNet(p.dst.String())
 	if err != nil {
 		return err
 	}
+
 	r := &netlink.Route{Dst: dst, LinkIndex: l.Attrs().Index, MTU: p.mtu}
 	if p.via.IsValid() {
 		r.Gw = p.via.AsSlice()

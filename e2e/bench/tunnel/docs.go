@@ -23,6 +23,7 @@ func updateDocs(path, report string) error {
 	if err != nil {
 		return fmt.Errorf("read the page (run from the root of the checkout): %w", err)
 	}
+
 	page, err = replaceBlock(page, report)
 	if err != nil {
 		return fmt.Errorf("update %s: %w", path, err)

@@ -31,22 +31,27 @@ const settleDelay = 5 * time.Second
 func measureIdle(ctx context.Context, o options, logger *progressLogger) (*idleUsage, error) {
 	p := &testbed{}
 	defer p.close()
+
 	var err error
 	if p.clusters, err = newClusters(false); err != nil {
 		return nil, err
 	}
+
 	for i := range p.gateways {
 		if p.gateways[i], err = p.addChild(ctx); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := p.connectGateways(); err != nil {
 		return nil, err
 	}
+
 	watched := p.gateways[0]
 	if err := p.startIdle(o.idlePeers); err != nil {
 		return nil, err
 	}
+
 	logger.printf("%d peers are up", o.idlePeers)
 	if err := sleep(ctx, settleDelay); err != nil {
 		return nil, err
@@ -56,24 +61,29 @@ func measureIdle(ctx context.Context, o options, logger *progressLogger) (*idleU
 			return nil, err
 		}
 	}
+
 	before, err := threadCPUSeconds(watched.pid())
 	if err != nil {
 		return nil, err
 	}
+
 	start := time.Now()
 	others := otherCPUSeconds()
 	if err := sleep(ctx, o.idleDuration); err != nil {
 		return nil, err
 	}
+
 	after, err := threadCPUSeconds(watched.pid())
 	if err != nil {
 		return nil, err
 	}
+
 	elapsed := time.Since(start).Seconds()
 	out := &idleUsage{Peers: o.idlePeers, Seconds: elapsed, CorePercent: 100 * (after - before) / elapsed, OtherCores: (otherCPUSeconds() - others) / elapsed}
 	if out.AnonymousMiB, err = anonymousMiB(watched.pid()); err != nil {
 		return nil, err
 	}
+
 	_, err = watched.call(request{StopProfile: true})
 	return out, err
 }
@@ -94,10 +104,12 @@ func (p *testbed) startIdle(peers int) error {
 	other := p.clusters[1]
 	localAddr := tunnel.SlotAddr(own.id, 0)
 	t := own.topology(other, 0)
+
 	peerConfigs, err := own.inactivePeers(peers)
 	if err != nil {
 		return err
 	}
+
 	t.Peers = peerConfigs
 	s := peerSimulator{Remote: localAddr}
 	targets := make([]probe.Target, 0, peers)
@@ -106,6 +118,7 @@ func (p *testbed) startIdle(peers int) error {
 		if err != nil {
 			return fmt.Errorf("generate key: %w", err)
 		}
+
 		peerConfigs[i].Slots[0].PublicKey = key.PublicKey()
 		remoteAddr := tunnel.SlotAddr(peerConfigs[i].ClusterID, 0)
 		s.Addrs = append(s.Addrs, remoteAddr)
@@ -117,6 +130,7 @@ func (p *testbed) startIdle(peers int) error {
 			Key: probe.Key{Peer: peerConfigs[i].Name}, Local: localAddr, Remote: remoteAddr, Initiate: true, MaxMTU: innerMTU,
 		})
 	}
+
 	if _, err := p.gateways[0].call(request{Topology: &t}); err != nil {
 		return fmt.Errorf("set up the idle gateway: %w", err)
 	}

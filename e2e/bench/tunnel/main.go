@@ -32,6 +32,7 @@ func main() {
 	if os.Getenv(childEnvVar) != "" {
 		os.Exit(childMain())
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
@@ -58,6 +59,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 		fmt.Fprintln(out, "The tunnel is not measured: network namespaces need root.")
 		return nil
 	}
+
 	logger := newProgressLogger(progress)
 	result := newResult(o, time.Now())
 	if warning := result.Machine.busyWarning(); warning != "" {
@@ -71,12 +73,14 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if err := measure(ctx, o, result, logger); err != nil {
 		return err
 	}
+
 	result.TookSeconds = time.Since(logger.start).Seconds()
 	report := render(result, comparisons(o))
 	fmt.Fprint(out, report)
 	if err := benchutil.Write(o.jsonPath, result); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(progress, "Results are in %s.\n", o.jsonPath)
 	if !o.writeDocs {
 		return nil
@@ -88,11 +92,13 @@ func measure(ctx context.Context, o options, r *result, logger *progressLogger) 
 	// All children are started from this thread, and inherit its timer slack.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	err := setTimerSlack(o.timerSlack)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = setTimerSlack(0) }() // it has just succeeded
+
 	if r.Comparisons, err = measureComparisons(ctx, o, logger); err != nil {
 		return err
 	}

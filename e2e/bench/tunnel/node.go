@@ -84,14 +84,17 @@ func childMain() int {
 		fmt.Fprintf(os.Stderr, "prepare a node: %v\n", err)
 		return 1
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
+
 	config := zap.NewProductionConfig()
 	config.Level = zap.NewAtomicLevelAt(zap.ErrorLevel)
 	log, err := config.Build()
 	if err != nil {
 		log = zap.NewNop()
 	}
+
 	n := &node{ctx: ctx, log: log, changed: make(chan struct{}, 1)}
 	in := json.NewDecoder(os.Stdin)
 	out := json.NewEncoder(os.NewFile(responseFD, "responses"))
@@ -103,6 +106,7 @@ func childMain() int {
 			}
 			return 0
 		}
+
 		var resp response
 		if err := n.handle(req, &resp); err != nil {
 			resp.Error = err.Error()
@@ -129,6 +133,7 @@ func (n *node) handle(req request, resp *response) error {
 			return err
 		}
 	}
+
 	if req.Swarm != nil {
 		if err := n.startPeerSimulator(*req.Swarm); err != nil {
 			return err
@@ -139,6 +144,7 @@ func (n *node) handle(req request, resp *response) error {
 			return err
 		}
 	}
+
 	err := n.profile(req)
 	if err == nil && req.Settings {
 		resp.Settings, err = readSettings()
@@ -202,12 +208,14 @@ func (n *node) applyTopology(t tunnel.Topology) error {
 		if err != nil {
 			return err
 		}
+
 		go func() {
 			if err := n.engine.Run(n.ctx); err != nil {
 				n.log.Error("node engine exited", zap.Error(err))
 			}
 		}()
 	}
+
 	n.engine.Set(t)
 	timeout := time.After(startupTimeout)
 	for {
@@ -231,12 +239,15 @@ func (n *node) probe(targets []probe.Target) error {
 			n.log.Error("node prober exited", zap.Error(err))
 		}
 	}()
+
 	if !targets[0].Initiate {
 		return nil // the initiator does the waiting
 	}
+
 	timeout := time.After(startupTimeout)
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
+
 	for {
 		up := 0
 		for _, s := range n.prober.States() {
@@ -244,9 +255,11 @@ func (n *node) probe(targets []probe.Target) error {
 				up++
 			}
 		}
+
 		if up == len(targets) {
 			return nil
 		}
+
 		select {
 		case <-ticker.C:
 		case <-timeout:

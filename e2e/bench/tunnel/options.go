@@ -51,9 +51,11 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 	if err := f.Parse(args); err != nil {
 		return o, errUsage
 	}
+
 	if quick {
 		setFlagDefaults(f, map[string]string{"rounds": "2", "pairs": "6", "idle": "10s"})
 	}
+
 	const maxPeers = 250
 	if len(f.Args()) > 0 || o.rounds < 0 || o.pairs < 1 || o.otherPairs < 0 || o.duration < time.Millisecond || o.timerSlack < 0 ||
 		o.peers < 1 || o.peers > maxPeers || o.idlePeers < 1 || o.idlePeers > maxPeers {

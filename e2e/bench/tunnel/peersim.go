@@ -35,6 +35,7 @@ func (n *node) startPeerSimulator(s peerSimulator) error {
 	if err := s.configureLink(); err != nil {
 		return err
 	}
+
 	outbound := map[netip.Addr]chan []byte{}
 	targets := make([]probe.Target, 0, len(s.Devices))
 	for i, b := range s.Devices {
@@ -47,6 +48,7 @@ func (n *node) startPeerSimulator(s peerSimulator) error {
 		targets = append(targets, probe.Target{Key: probe.Key{Peer: fmt.Sprint(i)}, Local: s.Addrs[i], Remote: s.Remote, MaxMTU: b.MTU})
 		go forwardInbound(link, c.Inbound)
 	}
+
 	go forwardOutbound(link, outbound)
 	return n.probe(targets)
 }
@@ -60,6 +62,7 @@ func (s peerSimulator) configureLink() error {
 	if err := netlink.LinkSetUp(link); err != nil {
 		return err
 	}
+
 	for _, a := range s.Addrs {
 		addr, err := netlink.ParseAddr(netip.PrefixFrom(a, a.BitLen()).String())
 		if err != nil {
@@ -69,6 +72,7 @@ func (s peerSimulator) configureLink() error {
 			return fmt.Errorf("add address %s to %s: %w", a, simulatorLink, err)
 		}
 	}
+
 	dst, err := netlink.ParseIPNet(netip.PrefixFrom(s.Remote, s.Remote.BitLen()).String())
 	if err != nil {
 		return err
@@ -95,11 +99,13 @@ func forwardOutbound(link tun.Device, outbound map[netip.Addr]chan []byte) {
 	for i := range bufs {
 		bufs[i] = make([]byte, headroom+device.MaxContentSize)
 	}
+
 	for {
 		n, err := link.Read(bufs, sizes, headroom)
 		if err != nil {
 			return
 		}
+
 		for i := range n {
 			packet := bufs[i][headroom : headroom+sizes[i]]
 			// offsets of the source address in an IPv6 header
@@ -110,6 +116,7 @@ func forwardOutbound(link tun.Device, outbound map[netip.Addr]chan []byte) {
 			if len(packet) < end {
 				continue
 			}
+
 			from, _ := netip.AddrFromSlice(packet[source:end])
 			if ch := outbound[from]; ch != nil {
 				ch <- append([]byte(nil), packet...)

@@ -20,6 +20,7 @@ func (n *node) profile(req request) error {
 			return fmt.Errorf("write a profile: %w", err)
 		}
 	}
+
 	if req.StopProfile && n.cpuProfile != nil {
 		pprof.StopCPUProfile()
 		return n.cpuProfile.Close()
@@ -27,6 +28,7 @@ func (n *node) profile(req request) error {
 	if req.ProfileTo == "" {
 		return nil
 	}
+
 	file, err := os.Create(req.ProfileTo)
 	if err != nil {
 		return fmt.Errorf("write a profile: %w", err)
@@ -34,6 +36,7 @@ func (n *node) profile(req request) error {
 	if err := pprof.StartCPUProfile(file); err != nil {
 		return fmt.Errorf("write a profile: %w", err)
 	}
+
 	n.cpuProfile = file
 	return nil
 }

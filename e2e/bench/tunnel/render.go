@@ -22,6 +22,7 @@ func render(r *result, list []comparison) string {
 		ratioTable(&b, r, list)
 		latencyTable(&b, r, list)
 	}
+
 	idleLine(&b, r.Idle)
 	verdictTable(&b, r)
 	fmt.Fprintf(&b, "\nOther programs used at most %.1f cores during a measurement.", maxOtherCores(r))
@@ -60,6 +61,7 @@ func scenarioRows(r *result, list []comparison, cells func(rounds []round, name 
 			}
 		}
 	}
+
 	return rows
 }
 

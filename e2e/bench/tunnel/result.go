@@ -58,6 +58,7 @@ func detectMachine() machine {
 		first, _, _ := strings.Cut(string(text), " ")
 		m.LoadAtRun, _ = strconv.ParseFloat(first, 64)
 	}
+
 	return m
 }
 

@@ -95,6 +95,7 @@ func measureComparisons(ctx context.Context, o options, logger *progressLogger) 
 			logger.printf("round %d: %s / %s: %.2f ×", number+1, c.subject.name, c.baseline.name, compare([]round{r}, bitsPerSecond).value)
 		}
 	}
+
 	return out, nil
 }
 
@@ -108,6 +109,7 @@ func measureRound(ctx context.Context, o options, c comparison, number int) (rou
 		if o.profileDir != "" {
 			profilePrefix = filepath.Join(o.profileDir, fmt.Sprintf("%s-%s-%d", c.name, []string{"subject", "baseline"}[i], number+1))
 		}
+
 		r, err := newRunner(ctx, sc, o, profilePrefix)
 		if err != nil {
 			return round{}, fmt.Errorf("set up %s: %w", sc.name, err)
@@ -115,10 +117,12 @@ func measureRound(ctx context.Context, o options, c comparison, number int) (rou
 		defer r.testbed.close()
 		runners[i] = r
 	}
+
 	out := round{Settings: runners[0].settings}
 	if other := runners[1].settings; other != out.Settings {
 		return round{}, fmt.Errorf("the gateways are not comparable: %s has %s, but %s has %s", c.subject.name, out.Settings, c.baseline.name, other)
 	}
+
 	start := time.Now()
 	others := otherCPUSeconds()
 	for n := range c.pairs {
@@ -132,6 +136,7 @@ func measureRound(ctx context.Context, o options, c comparison, number int) (rou
 		}
 		out.Pairs = append(out.Pairs, pair{samples[0], samples[1]})
 	}
+
 	out.OtherCores = (otherCPUSeconds() - others) / time.Since(start).Seconds()
 	return out, errors.Join(runners[0].stopProfiles(), runners[1].stopProfiles())
 }
@@ -150,15 +155,18 @@ func newRunner(ctx context.Context, sc scenario, o options, profilePrefix string
 	if err != nil {
 		return nil, err
 	}
+
 	resp, err := p.gateways[0].call(request{Settings: true})
 	if err == nil {
 		_, err = p.measure(sc.path, o.duration, 0)
 	}
+
 	for i, gateway := range p.gateways {
 		if err == nil && profilePrefix != "" {
 			_, err = gateway.call(request{ProfileTo: fmt.Sprintf("%s-%d.pprof", profilePrefix, i)})
 		}
 	}
+
 	if err = cmp.Or(err, p.freeze()); err != nil {
 		p.close()
 		return nil, err
@@ -171,15 +179,18 @@ func (r *runner) measure(o options, latency bool) (sample, error) {
 	if err := p.thaw(); err != nil {
 		return sample{}, err
 	}
+
 	before, err := p.cpuSeconds()
 	if err != nil {
 		return sample{}, err
 	}
+
 	out := sample{Way: r.name}
 	start := time.Now()
 	if out.Result, err = p.measure(r.path, o.duration, 0); err != nil {
 		return sample{}, err
 	}
+
 	gigabytes := bitsPerSecond(out) * time.Since(start).Seconds() / 8e9
 	after, err := p.cpuSeconds()
 	if err != nil {
@@ -188,6 +199,7 @@ func (r *runner) measure(o options, latency bool) (sample, error) {
 	if gigabytes > 0 {
 		out.CPUSecondsPerGB = (after - before) / gigabytes
 	}
+
 	if latency {
 		trips, err := p.measure(r.path, 0, o.count)
 		if err != nil {
@@ -196,6 +208,7 @@ func (r *runner) measure(o options, latency bool) (sample, error) {
 		out.TCP = trips.TCP
 		out.UDP = trips.UDP
 	}
+
 	return out, p.freeze()
 }
 

@@ -35,12 +35,14 @@ func readSettings() (gatewaySettings, error) {
 	if err != nil {
 		return gatewaySettings{}, fmt.Errorf("read the timer slack: %w", err)
 	}
+
 	gogc := []metrics.Sample{{Name: "/gc/gogc:percent"}}
 	metrics.Read(gogc)
 	links, err := netlink.LinkList()
 	if err != nil {
 		return gatewaySettings{}, fmt.Errorf("list links: %w", err)
 	}
+
 	for _, l := range links {
 		if link, ok := l.(*netlink.Tuntap); ok {
 			return gatewaySettings{
@@ -49,6 +51,7 @@ func readSettings() (gatewaySettings, error) {
 			}, nil
 		}
 	}
+
 	return gatewaySettings{}, errors.New("the gateway has no TUN link")
 }
 

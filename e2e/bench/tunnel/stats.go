@@ -33,6 +33,7 @@ func summarize(rounds []round, name string, metric func(sample) float64) quartil
 			}
 		}
 	}
+
 	return newQuartiles(values)
 }
 
@@ -57,11 +58,13 @@ func compare(rounds []round, metric func(sample) float64) ratio {
 				ratios = append(ratios, a/b)
 			}
 		}
+
 		if len(ratios) > 0 {
 			all = append(all, ratios...)
 			logs = append(logs, math.Log(benchutil.Median(ratios)))
 		}
 	}
+
 	mean, margin := meanWithMargin(logs)
 	return ratio{math.Exp(mean), math.Exp(mean - margin), math.Exp(mean + margin), newQuartiles(all), len(all)}
 }
@@ -73,13 +76,16 @@ func meanWithMargin(values []float64) (mean, margin float64) {
 	for _, v := range values {
 		sum += v
 	}
+
 	mean = sum / n
 	if n < 2 {
 		return mean, math.NaN()
 	}
+
 	for _, v := range values {
 		squares += (v - mean) * (v - mean)
 	}
+
 	// Student's t by degrees of freedom. Beyond the table, its last entry makes the margin slightly too wide.
 	t := []float64{12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23}
 	return mean, t[min(len(values)-1, len(t))-1] * math.Sqrt(squares/(n-1)/n)

@@ -47,19 +47,23 @@ func (p *testbed) setUp(ctx context.Context, config testbedConfig) error {
 	if p.clusters, err = newClusters(config.overlap); err != nil {
 		return err
 	}
+
 	for i := range p.gateways {
 		if p.gateways[i], err = p.addChild(ctx); err != nil {
 			return err
 		}
 	}
+
 	if err := p.connectGateways(); err != nil {
 		return err
 	}
+
 	for i, gateway := range p.gateways {
 		if p.pods[i], err = p.addPod(ctx, gateway, p.clusters[i], 0); err != nil {
 			return err
 		}
 	}
+
 	if config.node {
 		if err := p.addNode(ctx); err != nil {
 			return err
@@ -70,6 +74,7 @@ func (p *testbed) setUp(ctx context.Context, config testbedConfig) error {
 	} else {
 		err = p.setUpSpillwayTunnel(config.peers)
 	}
+
 	for _, c := range p.children {
 		if err == nil {
 			_, err = c.call(request{Serve: true})
@@ -109,6 +114,7 @@ func (p *testbed) connectGateways() error {
 	if err := addVethPair(p.gateways[0], "eth0", p.gateways[1], "eth0"); err != nil {
 		return err
 	}
+
 	for i, gateway := range p.gateways {
 		if err := gateway.addAddress("eth0", hostPrefix(p.clusters[i].nodes[0])); err != nil {
 			return err
@@ -117,6 +123,7 @@ func (p *testbed) connectGateways() error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -129,6 +136,7 @@ func (p *testbed) addPod(ctx context.Context, node *child, side cluster, number 
 	if err := addVethPair(node, "pod0", pod, "eth0"); err != nil {
 		return nil, err
 	}
+
 	bits := side.nodePodCIDR(number).Bits()
 	nextHop := side.podAddr(number).Prev()
 	if err := node.addAddress("pod0", netip.PrefixFrom(nextHop, bits)); err != nil {
@@ -154,12 +162,14 @@ func (p *testbed) addNode(ctx context.Context) error {
 	if err := p.node.addAddress("eth0", hostPrefix(side.nodes[1])); err != nil {
 		return err
 	}
+
 	if err := p.node.addRoute(route{dst: hostPrefix(side.nodes[0]), link: "eth0"}); err != nil {
 		return err
 	}
 	if err := p.gateways[0].addRoute(route{dst: hostPrefix(side.nodes[1]), link: "lan0"}); err != nil {
 		return err
 	}
+
 	p.nodePod, err = p.addPod(ctx, p.node, *side, 1)
 	return err
 }
@@ -183,15 +193,18 @@ func (p *testbed) setUpBareTunnel() error {
 		if err := gateway.setLinkUp(bareLink); err != nil {
 			return err
 		}
+
 		if err := gateway.addRoute(route{dst: other.podCIDR, link: bareLink}); err != nil {
 			return err
 		}
+
 		// Set the route's MTU so that the pod's TCP needs no path MTU discovery.
 		podRoute := route{dst: other.podCIDR, via: p.clusters[i].podAddr(0).Prev(), link: "eth0", mtu: innerMTU}
 		if err := p.pods[i].addRoute(podRoute); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -207,9 +220,11 @@ func (p *testbed) setUpSpillwayTunnel(peers int) error {
 			return fmt.Errorf("set up gateway %d: %w", i, err)
 		}
 	}
+
 	if p.node == nil {
 		return nil
 	}
+
 	t := p.clusters[0].topology(p.clusters[1], 1)
 	if _, err := p.node.call(request{Topology: &t}); err != nil {
 		return fmt.Errorf("set up the ordinary node: %w", err)
@@ -240,6 +255,7 @@ func (p *testbed) measure(path trafficPath, duration time.Duration, count int) (
 	case path == nodePodToPod:
 		client = p.nodePod
 	}
+
 	resp, err := client.call(request{Measure: &netbench.Options{
 		Target: netip.AddrPortFrom(target, netbench.DefaultPort), Duration: duration, Count: count, Wait: startupTimeout,
 	}})

@@ -40,20 +40,24 @@ func newClusters(overlap bool) ([2]cluster, error) {
 		if err != nil {
 			return out, fmt.Errorf("generate key: %w", err)
 		}
+
 		c := cluster{
 			id: fmt.Sprintf("cluster-%d", i), key: key,
 			podCIDR:       netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(1 + i)}), 16),
 			nodeCIDR:      netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 168, byte(10 + i)}), 24),
 			nodeCIDRAlias: netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64, byte(10 + i)}), 24),
 		}
+
 		c.podCIDRAlias = c.podCIDR
 		if overlap {
 			c.podCIDR = netip.MustParsePrefix("10.1.0.0/16")
 			c.podCIDRAlias = netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(101 + i)}), 16)
 		}
+
 		c.nodes = []netip.Addr{hostAddr(c.nodeCIDR, 10)}
 		out[i] = c
 	}
+
 	return out, nil
 }
 
@@ -91,9 +95,11 @@ func (c cluster) topology(remote cluster, self int) tunnel.Topology {
 	if self == 0 {
 		t.Slots[0].PrivateKey = c.key
 	}
+
 	for i, addr := range c.nodes {
 		t.Nodes = append(t.Nodes, tunnel.Node{Name: name(i), Addrs: []netip.Addr{addr}, Gateway: i == 0, PodCIDRs: []netip.Prefix{c.nodePodCIDR(i)}})
 	}
+
 	t.Peers = []tunnel.Peer{{
 		Name: remote.id, ClusterID: remote.id, MTU: innerMTU,
 		Slots:  []tunnel.PeerSlot{{PublicKey: remote.key.PublicKey(), Endpoint: netip.AddrPortFrom(remote.nodes[0], wireguardPort)}},
@@ -113,6 +119,7 @@ func (c cluster) inactivePeers(n int) ([]tunnel.Peer, error) {
 		if err != nil {
 			return nil, fmt.Errorf("generate key: %w", err)
 		}
+
 		id := fmt.Sprintf("silent-%d", i)
 		p := tunnel.Peer{
 			Name: id, ClusterID: id, MTU: innerMTU, Slots: []tunnel.PeerSlot{{PublicKey: key.PublicKey()}},
@@ -125,10 +132,12 @@ func (c cluster) inactivePeers(n int) ([]tunnel.Peer, error) {
 				{Range: c.nodeCIDR, As: netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 66, byte(i)}), 24)},
 			},
 		}
+
 		for j := range 10 {
 			p.Reachable = append(p.Reachable, hostAddr(c.nodePodCIDR(0), byte(20+j)))
 		}
 		peers = append(peers, p)
 	}
+
 	return peers, nil
 }

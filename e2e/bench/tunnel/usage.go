@@ -26,6 +26,7 @@ func readProcess(pid int) (process, error) {
 	if err != nil {
 		return process{}, fmt.Errorf("read process CPU times: %w", err)
 	}
+
 	_, rest, _ := strings.Cut(string(text), ") ") // the process name may contain spaces
 	fields := strings.Fields(rest)
 	const (
@@ -37,6 +38,7 @@ func readProcess(pid int) (process, error) {
 	if len(fields) <= cstime {
 		return process{}, fmt.Errorf("read CPU times of process %d: %q", pid, text)
 	}
+
 	number := func(i int) float64 {
 		n, _ := strconv.ParseFloat(fields[i], 64)
 		return n
@@ -54,12 +56,14 @@ func threadCPUSeconds(pid int) (float64, error) {
 	if err != nil || len(names) == 0 {
 		return 0, fmt.Errorf("read CPU times of process %d: %w", pid, errors.Join(err, os.ErrNotExist))
 	}
+
 	var total float64
 	for _, name := range names {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			continue // the thread has exited
 		}
+
 		ran, _, _ := strings.Cut(string(text), " ")
 		n, err := strconv.ParseFloat(ran, 64)
 		if err != nil {
@@ -67,6 +71,7 @@ func threadCPUSeconds(pid int) (float64, error) {
 		}
 		total += n / 1e9
 	}
+
 	return total, nil
 }
 
@@ -80,6 +85,7 @@ func otherCPUSeconds() float64 {
 		if err != nil {
 			continue
 		}
+
 		p, err := readProcess(pid)
 		// exited, a kernel thread, or part of the benchmark
 		if err != nil || p.kernel || p.pid == self || p.parent == self {
@@ -87,6 +93,7 @@ func otherCPUSeconds() float64 {
 		}
 		total += p.cpuWithChildren
 	}
+
 	return total
 }
 
@@ -97,6 +104,7 @@ func anonymousMiB(pid int) (float64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("read the memory of a process: %w", err)
 	}
+
 	for line := range strings.Lines(string(text)) {
 		var kib float64
 		if n, _ := fmt.Sscanf(line, "RssAnon: %f", &kib); n == 1 {

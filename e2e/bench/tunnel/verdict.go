@@ -54,5 +54,6 @@ func verdicts(r *result) []verdict {
 			verdict{name: "100 idle peers, processor", value: r.Idle.CorePercent, bound: 1, format: "%.2f %% of a core"},
 			verdict{name: "100 idle peers, anonymous memory", value: r.Idle.AnonymousMiB, bound: 60, format: "%.0f MiB"})
 	}
+
 	return list
 }

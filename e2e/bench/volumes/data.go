@@ -58,10 +58,12 @@ func (d dataSet) checkDiskSpace(dir string) error {
 		perFile = 512
 		reserve = 2048 * mebibyte
 	)
+
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {
 		return err
 	}
+
 	needed := 2*(d.bytes()+int64(d.Files)*perFile)*11/10 + reserve
 	if free := int64(stat.Bavail) * stat.Bsize; free < needed {
 		return fmt.Errorf("it needs %d MiB of disk, and %d are free; SPILLWAY_LAB_DIR selects another disk",
@@ -82,6 +84,7 @@ func (d dataSet) writeTo(ctx context.Context, volume string) error {
 			return err
 		}
 	}
+
 	return syncFileSystem(volume)
 }
 
@@ -106,6 +109,7 @@ func newSource(ctx context.Context, b *testbed.Testbed, d dataSet) (s *source, e
 	if err := b.CreatePlainNamespace(ctx, s.namespace, map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}); err != nil {
 		return nil, err
 	}
+
 	spec := testbed.WriterSpec(s.namespace, testbed.PodName, 0)
 	spec.Containers[0].Image = realnode.DatabaseImage
 	set := testbed.StatefulSet(workload, spec, lab.ClassDisk, d.volumeSize())
@@ -115,6 +119,7 @@ func newSource(ctx context.Context, b *testbed.Testbed, d dataSet) (s *source, e
 	if s.pod, err = s.awaitPod(ctx, testbed.Home, workloadPod); err != nil {
 		return nil, err
 	}
+
 	volume, err := b.HostPath(s.pod, testbed.DataDir)
 	if err != nil {
 		return nil, err
@@ -145,6 +150,7 @@ func (s *source) remove(ctx context.Context) error {
 	if err := s.Home.CoreV1().Namespaces().Delete(ctx, s.namespace, metav1.DeleteOptions{}); err != nil {
 		return err
 	}
+
 	return framework.PollUntil(ctx, timeout, func(context.Context) error {
 		for _, cluster := range []string{testbed.Home, testbed.Peer} {
 			if disks, err := s.Disks(cluster, s.namespace); err != nil || len(disks) > 0 {

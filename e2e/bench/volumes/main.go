@@ -66,6 +66,7 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 		fmt.Fprintln(w, "Invalid arguments. See -help.")
 		return o, errUsage
 	}
+
 	return o, nil
 }
 
@@ -79,19 +80,23 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 		fmt.Fprintln(out, "Volumes are not measured: "+strings.Join(missing, "; "))
 		return nil
 	}
+
 	b, err := testbed.Start(ctx, 1, progress)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.Down(context.WithoutCancel(ctx))) }()
+
 	r := newResult(time.Now(), o)
 	if err := measure(ctx, b, o, r, progress); err != nil {
 		return err
 	}
+
 	fmt.Fprint(out, render(r))
 	if err := benchutil.Write(o.jsonPath, r); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(progress, "Results are in %s.\n", o.jsonPath)
 	return nil
 }
@@ -106,21 +111,25 @@ func measure(ctx context.Context, b *testbed.Testbed, o options, r *result, prog
 			}
 		}
 	}
+
 	for i := range r.Memory {
 		m := &r.Memory[i]
 		if err := m.Data.checkDiskSpace(b.Lab.Dir()); err != nil {
 			m.Skipped = err.Error()
 			continue
 		}
+
 		fmt.Fprintf(progress, "memory: %s\n", m.Data)
 		moved, err := measureMover(ctx, b, m.Data)
 		if err != nil {
 			return fmt.Errorf("copy %s: %w", m.Data, err)
 		}
+
 		m.Downtime = moved.downtime.Seconds()
 		m.SenderMiB = moved.peakMiB[testbed.Home]
 		m.ReceiverMiB = moved.peakMiB[testbed.Peer]
 	}
+
 	return nil
 }
 
@@ -128,6 +137,7 @@ func (c *comparison) addRound(ctx context.Context, b *testbed.Testbed, moverFirs
 	if err := c.Data.checkDiskSpace(b.Lab.Dir()); err != nil {
 		return err
 	}
+
 	for _, isMover := range []bool{moverFirst, !moverFirst} {
 		if isMover {
 			moved, err := measureMover(ctx, b, c.Data)
@@ -138,11 +148,13 @@ func (c *comparison) addRound(ctx context.Context, b *testbed.Testbed, moverFirs
 			c.Downtime = append(c.Downtime, moved.downtime.Seconds())
 			continue
 		}
+
 		took, err := measureRsync(ctx, b, c.Data)
 		if err != nil {
 			return err
 		}
 		c.Rsync = append(c.Rsync, took.Seconds())
 	}
+
 	return nil
 }

@@ -45,6 +45,7 @@ func measureMover(ctx context.Context, b *testbed.Testbed, d dataSet) (r transfe
 	if err != nil {
 		return r, err
 	}
+
 	stopSampling := s.sampleMemory(ctx)
 	if r.copy, err = s.firstRound(ctx, d); err == nil && d.Changed > 0 {
 		err = s.changeOnceSettled(ctx, d)
@@ -52,6 +53,7 @@ func measureMover(ctx context.Context, b *testbed.Testbed, d dataSet) (r transfe
 	if err == nil {
 		r.downtime, err = s.switchOver(ctx)
 	}
+
 	r.peakMiB = stopSampling()
 	if err != nil {
 		return r, err
@@ -73,11 +75,13 @@ func (s *source) firstRound(ctx context.Context, d dataSet) (time.Duration, erro
 	if d.Changed > 0 {
 		finalCopy = v1alpha1.FinalCopyChanged
 	}
+
 	err := s.migrate(ctx, "statefulset/"+workload, "--to", testbed.Peer, "--name", migration, "--soak", "1s", "--volumes",
 		"--max-downtime", "1us", "--step-timeout", timeout.String(), "--final-copy", string(finalCopy), "--no-wait")
 	if err != nil {
 		return 0, err
 	}
+
 	var round mover.Round
 	var aborted string
 	var movers []testbed.Pod // home's is first
@@ -87,10 +91,12 @@ func (s *source) firstRound(ctx context.Context, d dataSet) (time.Duration, erro
 			aborted = transfers[0].Status.Message
 			return nil
 		}
+
 		movers = s.Movers(s.namespace)
 		if len(movers) != 2 {
 			return errors.Join(fmt.Errorf("%d movers run", len(movers)), err)
 		}
+
 		log, err := s.Home.CoreV1().Pods(s.namespace).GetLogs(movers[0].Name, &corev1.PodLogOptions{}).DoRaw(ctx)
 		round = firstLoggedRound(log)
 		if round.Number == 0 {
@@ -101,9 +107,11 @@ func (s *source) firstRound(ctx context.Context, d dataSet) (time.Duration, erro
 	if err != nil {
 		return 0, err
 	}
+
 	if round.Number != 1 {
 		return 0, fmt.Errorf("the first round did not finish: %s", cmp.Or(aborted, "it was interrupted"))
 	}
+
 	synced, err := s.syncMount(movers[1], pvcMountPath(movers[1].Pod))
 	return round.Duration + synced, err
 }
@@ -118,6 +126,7 @@ func (s *source) changeOnceSettled(ctx context.Context, d dataSet) error {
 		}
 		return err
 	})
+
 	for i := 0; i < d.Changed && err == nil; i++ {
 		var path string
 		var file *os.File
@@ -129,6 +138,7 @@ func (s *source) changeOnceSettled(ctx context.Context, d dataSet) error {
 			err = errors.Join(err, file.Close())
 		}
 	}
+
 	return err
 }
 
@@ -151,11 +161,13 @@ func firstLoggedRound(log []byte) mover.Round {
 func (s *source) switchOver(ctx context.Context) (time.Duration, error) {
 	var ledger records.Ledger
 	defer s.StartLoad(ctx, &ledger, s.namespace, workloadPod)()
+
 	awaitRecord := func(cluster string) error {
 		return framework.PollUntil(ctx, timeout, func(context.Context) error {
 			return testbed.CheckAcknowledged(&ledger, cluster, time.Time{})
 		})
 	}
+
 	if err := awaitRecord(testbed.Home); err != nil {
 		return 0, err
 	}
@@ -165,6 +177,7 @@ func (s *source) switchOver(ctx context.Context) (time.Duration, error) {
 	if err := awaitRecord(testbed.Peer); err != nil {
 		return 0, err
 	}
+
 	pod, err := s.awaitPod(ctx, testbed.Peer, workloadPod)
 	if err != nil {
 		return 0, err
@@ -194,6 +207,7 @@ func (s *source) sampleMemory(ctx context.Context) (stop func() map[string]float
 			}
 		}, sampleInterval)
 	}()
+
 	return func() map[string]float64 {
 		cancel()
 		<-done

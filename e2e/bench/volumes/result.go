@@ -74,6 +74,7 @@ func render(r *result) string {
 		r.Date.Format("2006-01-02 15:04 UTC"), r.Cores, r.Go, len(r.Large.Mover))
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "first copy\tmover\trsync\tratio\ttarget")
+
 	for _, row := range []struct {
 		comparison
 		target float64
@@ -81,19 +82,23 @@ func render(r *result) string {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%.2f ×\tat most %.2f\t%s\n", row.Data, formatCopy(row.Data, row.Mover),
 			formatCopy(row.Data, row.Rsync), row.ratio(), row.target, targetStatus(row.ratio() <= row.target))
 	}
+
 	downtime := benchutil.Median(r.Large.Downtime)
 	fmt.Fprintf(w, "\ndowntime\n%s\t%.1f s\tunder %d s\t%s\n", r.Large.Data, downtime, downtimeLimitSeconds,
 		targetStatus(downtime < downtimeLimitSeconds))
 	fmt.Fprintf(w, "%s\t%.1f s\n", r.Small.Data, benchutil.Median(r.Small.Downtime))
+
 	for _, m := range r.Memory {
 		if m.Data.Changed > 0 && m.Skipped == "" {
 			fmt.Fprintf(w, "%s, %d changed, --final-copy=changed\t%.1f s, %.2f ×\tat most %.2f\t%s\n", m.Data, m.Data.Changed, m.Downtime,
 				m.Downtime/downtime, maxChangedRatio, targetStatus(m.Downtime <= maxChangedRatio*downtime))
 		}
 	}
+
 	if len(r.Memory) > 0 {
 		fmt.Fprintln(w, "\npeak memory\tsender\treceiver\ttarget")
 	}
+
 	for _, m := range r.Memory {
 		if m.Skipped != "" {
 			fmt.Fprintf(w, "%s\tnot measured: %s\n", m.Data, m.Skipped)
@@ -102,6 +107,7 @@ func render(r *result) string {
 		fmt.Fprintf(w, "%s\t%.0f MiB\t%.0f MiB\tunder %d MiB\t%s\n", m.Data, m.SenderMiB, m.ReceiverMiB, memoryLimitMiB,
 			targetStatus(max(m.SenderMiB, m.ReceiverMiB) < memoryLimitMiB))
 	}
+
 	_ = w.Flush() // a strings.Builder does not fail
 	return b.String()
 }

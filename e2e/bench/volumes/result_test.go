@@ -14,6 +14,7 @@ func TestRender(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := newResult(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), o)
 	r.Large.Mover = []float64{8, 99, 1}
 	r.Large.Rsync = []float64{16, 16, 16}
@@ -24,6 +25,7 @@ func TestRender(t *testing.T) {
 	r.Memory[0].Skipped = "no space"
 	r.Memory[1].SenderMiB = 100
 	r.Memory[1].ReceiverMiB = 255
+
 	got := strings.Join(strings.Fields(render(r)), " ")
 	for _, want := range []string{
 		"1024 MiB in 4 files 8.0 s, 128 MiB/s 16.0 s, 64 MiB/s 0.50 × at most 1.00 met",

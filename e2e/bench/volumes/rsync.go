@@ -35,14 +35,17 @@ func measureRsync(ctx context.Context, b *testbed.Testbed, d dataSet) (time.Dura
 	if err != nil {
 		return 0, err
 	}
+
 	daemon, url, err := s.startDaemon(ctx, d)
 	if err != nil {
 		return 0, err
 	}
+
 	start := time.Now()
 	if _, err := b.Exec(ctx, s.pod, "rsync", "-aHAX", "--numeric-ids", "--inplace", testbed.DataDir+"/", url); err != nil {
 		return 0, err
 	}
+
 	copied := time.Since(start)
 	synced, err := s.syncMount(daemon, testbed.DataDir)
 	return copied + synced, errors.Join(err, s.remove(ctx))
@@ -54,11 +57,13 @@ func (s *source) startDaemon(ctx context.Context, d dataSet) (twin testbed.Pod, 
 	if _, err := s.Home.CoreV1().PersistentVolumeClaims(s.namespace).Create(ctx, pvc, metav1.CreateOptions{}); err != nil {
 		return twin, "", err
 	}
+
 	spec := testbed.WithPVC(testbed.PodSpec(realnode.DatabaseImage), pvc.Name)
 	spec.Containers[0].Command = []string{"sh", "-c", daemonScript}
 	spec.NodeSelector = framework.NodeSelector(framework.VirtualNode)
 	spec.TerminationGracePeriodSeconds = new(int64(1))
 	spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
+
 	pods := s.Home.CoreV1().Pods(s.namespace)
 	daemon := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: daemonPod}, Spec: spec}
 	if _, err := pods.Create(ctx, daemon, metav1.CreateOptions{}); err != nil {
@@ -67,6 +72,7 @@ func (s *source) startDaemon(ctx context.Context, d dataSet) (twin testbed.Pod, 
 	if twin, err = s.awaitPod(ctx, testbed.Peer, daemonPod); err != nil {
 		return twin, "", err
 	}
+
 	err = framework.PollUntil(ctx, framework.DefaultTimeout, func(ctx context.Context) error {
 		pod, err := pods.Get(ctx, daemonPod, metav1.GetOptions{})
 		if err != nil {

@@ -30,6 +30,7 @@ func (s *session) resize(ctx context.Context, theme string, height int) error {
 	if err != nil {
 		return err
 	}
+
 	err = s.browser.DevTools(ctx, "Emulation.setEmulatedMedia", map[string]any{"features": []map[string]string{
 		{"name": "prefers-color-scheme", "value": theme}, {"name": "prefers-reduced-motion", "value": "reduce"},
 	}}, nil)
@@ -84,10 +85,12 @@ func (s *session) captureForDocs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	original, err := png.Decode(bytes.NewReader(data))
 	if err != nil {
 		return err
 	}
+
 	paletted := image.NewPaletted(original.Bounds(), choosePalette(original))
 	draw.Draw(paletted, paletted.Bounds(), original, image.Point{}, draw.Src)
 	var small bytes.Buffer
@@ -108,6 +111,7 @@ func choosePalette(picture image.Image) color.Palette {
 			squaredError[c] = 3 * 255 * 255
 		}
 	}
+
 	var palette color.Palette
 	for range min(256, len(pixels)) {
 		var worst color.RGBA
@@ -116,6 +120,7 @@ func choosePalette(picture image.Image) color.Palette {
 				worst = c
 			}
 		}
+
 		palette = append(palette, worst)
 		for c := range pixels {
 			r := int(c.R) - int(worst.R)
@@ -124,6 +129,7 @@ func choosePalette(picture image.Image) color.Palette {
 			squaredError[c] = min(squaredError[c], r*r+g*g+b*b)
 		}
 	}
+
 	return palette
 }
 

@@ -66,6 +66,7 @@ func (s *session) peer(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return errors.Join(
 		s.PatchPeering(ctx, dashboard.Cloud, `{spec: {borrow: {prices: {currency: USD, cpuHour: "0.021", gibHour: "0.003", gpuHour: "1.85"}}}}`),
 		s.PatchPeering(ctx, edge, `{spec: {borrow: {prices: {currency: USD, cpuHour: "0.03", gibHour: "0.004"}}}}`),
@@ -127,6 +128,7 @@ func (s *session) deploy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	err = s.Apply(ctx, dashboard.Cloud, dashboard.Namespace("shop"),
 		dashboard.Deployment("shop", "search", 3, "cpu: 4, memory: 8Gi"), dashboard.ExportedService("shop", "search"))
 	if err != nil {
@@ -135,6 +137,7 @@ func (s *session) deploy(ctx context.Context) error {
 	if err := s.fillDatabase(ctx); err != nil {
 		return err
 	}
+
 	err = s.Apply(ctx, dashboard.Home, dashboard.Deployment("ml", "inference", 6, "cpu: 6, memory: 48Gi, nvidia.com/gpu: 1"))
 	if err != nil {
 		return err
@@ -156,9 +159,11 @@ func (s *session) fillDatabase(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if err := testbed.WriteRandom(filepath.Join(proc, "root", "data", "orders"), databaseSize); err != nil {
 		return err
 	}
+
 	_, err = home.StorageV1().StorageClasses().Patch(ctx, lab.ClassDisk, types.MergePatchType,
 		fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationRehearsed, lab.StorageDriver), metav1.PatchOptions{})
 	return err
@@ -177,9 +182,11 @@ func (s *session) burst(ctx context.Context) error {
 		case <-time.After(interval):
 		}
 	}
+
 	if err := s.Scale(ctx, "batch", "reports", 10); err != nil {
 		return err
 	}
+
 	return errors.Join(s.browser.WaitFor(ctx, dashboard.WorkloadRow("shop/Deployment/web"), "68/68"),
 		s.browser.WaitFor(ctx, dashboard.WorkloadRow("batch/Deployment/reports"), "10/10"))
 }

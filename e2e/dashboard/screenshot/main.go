@@ -54,15 +54,18 @@ func run(ctx context.Context, keep bool) (err error) {
 	if err := errors.Join(dashboard.MissingPrerequisites(), os.MkdirAll(pagesDir, 0o755)); err != nil {
 		return err
 	}
+
 	s := &session{width: windowWidth}
 	if s.Testbed, err = dashboard.Start(ctx, lab.Options{InCluster: true, Clusters: clusters()}); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Lab.Down(context.WithoutCancel(ctx))) }()
+
 	last := step{"break the clusters", s.captureBroken}
 	if keep {
 		last = step{"keep the clusters busy", s.keepBusy}
 	}
+
 	for _, step := range []step{
 		{"install Spillway", s.install}, {"open the dashboard", s.captureEmpty}, {"peer the clusters", s.peer},
 		{"start the workloads", s.deploy}, {"burst and migrate", s.captureBusy}, last,
@@ -75,6 +78,7 @@ func run(ctx context.Context, keep bool) (err error) {
 			return fmt.Errorf("%s: %w", step.name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -109,11 +113,13 @@ func (s *session) captureBusy(ctx context.Context) error {
 	if err := s.burst(ctx); err != nil {
 		return err
 	}
+
 	for _, selector := range []string{`.step[data-state="done"]`, ".transfer"} {
 		if err := s.browser.WaitFor(ctx, "#migrations "+selector); err != nil {
 			return err
 		}
 	}
+
 	// A policy's count of pods follows its message within seconds.
 	err := framework.PollUntil(ctx, dashboard.Timeout, func(ctx context.Context) error {
 		const row = `[data-policy="batch/reports"]`
@@ -126,6 +132,7 @@ func (s *session) captureBusy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if err := s.captureForDocs(ctx); err != nil {
 		return err
 	}
@@ -152,6 +159,7 @@ func (s *session) captureBroken(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, change := range []func() error{
 		func() error { return s.Lab.Cluster(edge).Link().Cut(lab.Refuse) },
 		func() error { return s.Clusters[edge].Kill(ctx, edge+"-real-1") },
@@ -175,5 +183,6 @@ func (s *session) captureBroken(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return s.capturePage(ctx, "stale")
 }

@@ -39,10 +39,12 @@ type Packages struct {
 func (p Packages) Run(ctx context.Context, report func(string)) error {
 	c := &progress{start: time.Now()}
 	defer Every(progressInterval, func() { report(p.DisplayName + ": " + c.status()) })()
+
 	stale, err := p.command(ctx, c, "list", "-deps", "-f", "{{if .Stale}}{{.ImportPath}}{{end}}").output()
 	if err != nil {
 		return c.wrapError("list the packages of "+p.DisplayName, err)
 	}
+
 	c.setTotal(len(strings.Fields(stale)))
 	args := []string{"build", "-v"}
 	if p.Output != "" {
@@ -54,6 +56,7 @@ func (p Packages) Run(ctx context.Context, report func(string)) error {
 	if done := c.summary(); done != "" {
 		report(p.DisplayName + ": " + done)
 	}
+
 	return nil
 }
 
@@ -86,6 +89,7 @@ type progress struct {
 func (c *progress) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.partial = append(c.partial, p...)
 	for {
 		line, rest, found := bytes.Cut(c.partial, []byte("\n"))
@@ -119,6 +123,7 @@ func (c *progress) setTotal(packages int) {
 func (c *progress) status() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	elapsed := FormatDuration(time.Since(c.start))
 	switch {
 	case c.total > 0:
@@ -162,6 +167,7 @@ func Every(d time.Duration, f func()) (stop func()) {
 	wg.Go(func() {
 		ticker := time.NewTicker(d)
 		defer ticker.Stop()
+
 		for {
 			select {
 			case <-ticker.C:
@@ -171,6 +177,7 @@ func Every(d time.Duration, f func()) (stop func()) {
 			}
 		}
 	})
+
 	return func() {
 		close(done)
 		wg.Wait()

@@ -31,6 +31,7 @@ func TestProgress(t *testing.T) {
 					t.Fatalf("wrote %d of %q: %v", n, part, err)
 				}
 			}
+
 			c.setTotal(row.total)
 			if got := c.status(); !strings.HasPrefix(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
@@ -61,6 +62,7 @@ func TestPackages_Run(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if len(reported) != 1 || !strings.HasPrefix(reported[0], "It: compiled ") {
 		t.Errorf("reported %q, want one summary for the first build and none for the cached build", reported)
 	}
@@ -83,11 +85,13 @@ func TestProgram_Run_LeavesNothing(t *testing.T) {
 	ready := filepath.Join(t.TempDir(), "ready")
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
+
 	p := Command(ctx, "sh", "-c", `trap "" INT; touch "$GOTMPDIR/rest"; sleep 60 & echo $! >"$0.new"; mv "$0.new" "$0"; wait`, ready)
 	p.WaitDelay = 10 * time.Millisecond
 	p.LowPriority = true
 	done := make(chan error, 1)
 	go func() { done <- p.Run() }()
+
 	var child string
 	for child == "" {
 		select {
@@ -98,15 +102,18 @@ func TestProgram_Run_LeavesNothing(t *testing.T) {
 			child = strings.TrimSpace(string(text))
 		}
 	}
+
 	stop()
 	if err := <-done; err == nil {
 		t.Error("an interrupted program returned no error")
 	}
+
 	for deadline := time.Now().Add(10 * time.Second); isRunning(child); {
 		if time.Now().After(deadline) {
 			t.Fatalf("its child %s still runs", child)
 		}
 	}
+
 	if left, _ := filepath.Glob(filepath.Join(os.TempDir(), "*")); len(left) > 0 {
 		t.Errorf("left %v", left)
 	}

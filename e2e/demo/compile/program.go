@@ -44,19 +44,23 @@ func (p *Program) Run() error {
 		return fmt.Errorf("create directory for %s: %w", p.Path, err)
 	}
 	defer os.RemoveAll(work)
+
 	if p.Env == nil {
 		p.Env = os.Environ()
 	}
+
 	p.Env = append(p.Env, "GOTMPDIR="+work)
 	if err := p.Start(); err != nil {
 		return err
 	}
+
 	p.mu.Lock()
 	p.running = p.Process
 	if p.LowPriority {
 		p.setNiceLocked(19)
 	}
 	p.mu.Unlock()
+
 	err = p.Wait()
 	p.mu.Lock()
 	p.running = nil

@@ -45,6 +45,7 @@ func main() {
 	case err == nil:
 		err = execProgram(filepath.Join("bin", "demo"), os.Args[1:])
 	}
+
 	printLine(err.Error())
 	os.Exit(exitFailed)
 }
@@ -56,6 +57,7 @@ func prepare(ctx context.Context, args []string) error {
 	if err := os.Setenv(startTimeEnv, time.Now().Format(time.RFC3339)); err != nil {
 		return err
 	}
+
 	installed := make(chan struct{})
 	go func() {
 		defer close(installed)
@@ -63,6 +65,7 @@ func prepare(ctx context.Context, args []string) error {
 			installPackages(ctx)
 		}
 	}()
+
 	fetched := make(chan struct{})
 	go func() {
 		defer close(fetched)
@@ -70,6 +73,7 @@ func prepare(ctx context.Context, args []string) error {
 			prefetchModules(ctx)
 		}
 	}()
+
 	err := build(ctx)
 	<-installed
 	<-fetched

@@ -36,6 +36,7 @@ func newNetNS() (netNS, error) {
 	if err == nil {
 		err = s.run(func() error { return linkUp("lo") })
 	}
+
 	return s, err
 }
 
@@ -71,6 +72,7 @@ func addAddresses(name string, prefixes ...string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, prefix := range prefixes {
 		a, err := netlink.ParseAddr(prefix)
 		if err != nil {
@@ -80,6 +82,7 @@ func addAddresses(name string, prefixes ...string) error {
 			return err
 		}
 	}
+
 	return netlink.LinkSetUp(link)
 }
 
@@ -111,6 +114,7 @@ func runDevice() (string, error) {
 			return "", err
 		}
 	}
+
 	a := sides[0]
 	b := sides[1]
 	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", Namespace: netlink.NsFd(a.h)}, PeerName: "eth0",
@@ -118,6 +122,7 @@ func runDevice() (string, error) {
 	if err := netlink.LinkAdd(v); err != nil {
 		return "", fmt.Errorf("connect the namespaces: %w", err)
 	}
+
 	for i, s := range sides {
 		if err := s.open(sides[1-i]); err != nil {
 			return "", err
@@ -126,6 +131,7 @@ func runDevice() (string, error) {
 			return "", errors.New("the device is not a kernel device")
 		}
 	}
+
 	speed, err := transfer(a, b)
 	if err != nil {
 		return "", fmt.Errorf("transfer data: %w", err)
@@ -139,9 +145,11 @@ func runDevice() (string, error) {
 	if err := a.sendForged(b); err != nil {
 		return "", err
 	}
+
 	if err := b.waitRefused(device.Refused{Sources: 1, Data: 4}); err != nil {
 		return "", err
 	}
+
 	for _, s := range sides {
 		if err := s.dev.Close(); err != nil {
 			return "", err
@@ -153,6 +161,7 @@ func runDevice() (string, error) {
 			return "", fmt.Errorf("the link was not deleted: %v", err)
 		}
 	}
+
 	return speed, nil
 }
 
@@ -162,10 +171,12 @@ func (s *side) open(peer *side) error {
 	if s.dev, err = device.Open(device.Options{Name: s.name, MTU: 1420, Log: zap.NewNop(), NetNS: s.run}); err != nil {
 		return err
 	}
+
 	// Open it again: a new process must adopt the device that the previous one left.
 	if s.dev, err = device.Open(device.Options{Name: s.name, MTU: 1420, Log: zap.NewNop(), NetNS: s.run}); err != nil {
 		return err
 	}
+
 	return s.run(func() error {
 		if err := addAddresses("eth0", s.outer.String()+"/24"); err != nil {
 			return err
@@ -173,11 +184,13 @@ func (s *side) open(peer *side) error {
 		if err := addAddresses(s.name, s.inner.String()+"/24", "10.9.9.9/32"); err != nil {
 			return err
 		}
+
 		client, err := wgctrl.New()
 		if err != nil {
 			return err
 		}
 		defer client.Close()
+
 		listen := port
 		err = client.ConfigureDevice(s.name, wgtypes.Config{PrivateKey: &s.key, ListenPort: &listen, Peers: []wgtypes.PeerConfig{{
 			PublicKey:  peer.key.PublicKey(),
@@ -200,6 +213,7 @@ func transfer(a, b *side) (string, error) {
 		return "", err
 	}
 	defer l.Close()
+
 	got := make(chan error, 1)
 	go func() {
 		c, err := l.Accept()
@@ -209,6 +223,7 @@ func transfer(a, b *side) (string, error) {
 		}
 		got <- err
 	}()
+
 	start := time.Now()
 	err = a.run(func() error {
 		c, err := net.DialTimeout("tcp", l.Addr().String(), 2*time.Minute)
@@ -223,6 +238,7 @@ func transfer(a, b *side) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	err = <-got
 	return fmt.Sprintf("%.0f Mb/s in the emulator", size*8/time.Since(start).Seconds()/1e6), err
 }
@@ -248,27 +264,33 @@ func (s *side) sendForged(to *side) error {
 			return fmt.Errorf("listen on the wire: %w", err)
 		}
 		defer unix.Close(tap)
+
 		ping, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: to.inner.AsSlice(), Port: 7})
 		if err != nil {
 			return err
 		}
 		defer ping.Close()
+
 		if _, err := ping.Write(make([]byte, 777)); err != nil {
 			return err
 		}
+
 		replayed, err := nextData(tap)
 		if err != nil {
 			return err
 		}
+
 		c, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: to.outer.AsSlice(), Port: port})
 		if err != nil {
 			return err
 		}
 		defer c.Close()
+
 		initiation := make([]byte, 148)
 		data := make([]byte, 100)
 		initiation[0] = 1
 		data[0] = 4
+
 		for _, packet := range [][]byte{make([]byte, 50), initiation, data, replayed} {
 			if _, err := c.Write(packet); err != nil {
 				return err
@@ -288,6 +310,7 @@ func nextData(tap int) ([]byte, error) {
 	if err := unix.SetsockoptTimeval(tap, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 10}); err != nil {
 		return nil, err
 	}
+
 	for {
 		n, _, err := unix.Recvfrom(tap, buf, 0)
 		if err != nil {

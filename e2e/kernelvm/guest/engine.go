@@ -53,16 +53,19 @@ func runEngine() (string, error) {
 			return "", err
 		}
 	}
+
 	west, err := startNode("west", keys[0], keys[1])
 	if err != nil {
 		return "", err
 	}
 	defer west.stop()
+
 	east, err := startNode("east", keys[1], keys[0])
 	if err != nil {
 		return "", err
 	}
 	defer east.stop()
+
 	v := &netlink.Veth{
 		LinkAttrs: netlink.LinkAttrs{Name: "eth0", Namespace: netlink.NsPid(west.cmd.Process.Pid)},
 		PeerName:  "eth0", PeerNamespace: netlink.NsPid(east.cmd.Process.Pid),
@@ -70,11 +73,13 @@ func runEngine() (string, error) {
 	if err := netlink.LinkAdd(v); err != nil {
 		return "", fmt.Errorf("connect the nodes: %w", err)
 	}
+
 	for _, n := range []*node{west, east} {
 		if response, err := n.send("run"); err != nil || response != "kernel" {
 			return "", fmt.Errorf("run the engine: %q, %w", response, err)
 		}
 	}
+
 	for _, row := range []struct {
 		from     *node
 		to, want string
@@ -83,9 +88,11 @@ func runEngine() (string, error) {
 			return "", fmt.Errorf("dial %s: seen as %q, want %s; %w", row.to, response, row.want, err)
 		}
 	}
+
 	if err := upgradeNodes(west, east); err != nil {
 		return "", err
 	}
+
 	for _, n := range []*node{west, east} {
 		if response, err := n.send("clean"); err != nil || response != "clean" {
 			return "", fmt.Errorf("clean: %q, %w", response, err)
@@ -106,14 +113,17 @@ func startNode(role string, own, other wgtypes.Key) (*node, error) {
 	n.cmd.Env = []string{roleEnv + "=" + role, keysEnv + "=" + own.String() + " " + other.PublicKey().String()}
 	n.cmd.Stderr = os.Stderr
 	n.cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET}
+
 	var err error
 	if n.in, err = n.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
+
 	out, err := n.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	n.out = bufio.NewReader(out)
 	return n, n.cmd.Start()
 }
@@ -166,6 +176,7 @@ func nodeMain(role string) int {
 		}
 		fmt.Println(response)
 	}
+
 	return 0
 }
 
@@ -185,14 +196,17 @@ func (r *engineRun) start(role string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	engine, err := tunnel.New(tunnel.Options{Log: log})
 	if err != nil {
 		return "", err
 	}
+
 	topo, err := topology(role)
 	if err != nil {
 		return "", err
 	}
+
 	engine.Set(topo)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -201,6 +215,7 @@ func (r *engineRun) start(role string) (string, error) {
 		return <-done
 	}
 	go func() { done <- engine.Run(ctx) }()
+
 	deadline := time.After(3 * time.Minute)
 	for {
 		report := engine.Report()
@@ -210,6 +225,7 @@ func (r *engineRun) start(role string) (string, error) {
 			}
 			return "kernel", nil
 		}
+
 		select {
 		case <-time.After(50 * time.Millisecond):
 		case <-deadline:
@@ -225,10 +241,12 @@ func topology(role string) (tunnel.Topology, error) {
 	if err != nil {
 		return tunnel.Topology{}, err
 	}
+
 	other, err := wgtypes.ParseKey(public)
 	if err != nil {
 		return tunnel.Topology{}, err
 	}
+
 	cidr := netip.MustParsePrefix(podCIDR)
 	return tunnel.Topology{
 		ClusterID: r.id, Self: "node", Port: port,
@@ -251,6 +269,7 @@ func serve() error {
 	if err != nil {
 		return err
 	}
+
 	go func() {
 		for {
 			c, err := l.Accept()

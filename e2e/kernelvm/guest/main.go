@@ -22,6 +22,7 @@ func main() {
 	if err := prepare(); err != nil {
 		fmt.Println("vm-fail prepare:", err)
 	}
+
 	for _, s := range []struct {
 		name string
 		run  func() (detail string, err error)
@@ -35,6 +36,7 @@ func main() {
 			fmt.Printf("vm-pass %s: %s\n", s.name, detail)
 		}
 	}
+
 	fmt.Println("vm-end")
 	_ = syscall.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF)
 }
@@ -47,6 +49,7 @@ func prepare() error {
 			errs = append(errs, fmt.Errorf("mount %s: %w", m[1], err))
 		}
 	}
+
 	files, err := filepath.Glob("/modules/*")
 	errs = append(errs, err)
 	slices.Sort(files)

@@ -31,6 +31,7 @@ func upgradeNodes(nodes ...*node) error {
 			}
 		}
 	}
+
 	return nil
 }
 

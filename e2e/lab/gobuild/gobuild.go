@@ -37,6 +37,7 @@ func EnvWithGC(cgo bool) []string {
 	if !strings.Contains(flags, TrimPathFlag) {
 		flags += " " + TrimPathFlag
 	}
+
 	value := "CGO_ENABLED=0"
 	if cgo {
 		value = "CGO_ENABLED=1"

@@ -32,6 +32,7 @@ func parseHierarchies(mountinfo io.Reader, group string) ([]nodespec.Cgroup, err
 		if !ok || len(fields) < 5 || len(tail) < 3 {
 			continue
 		}
+
 		cg := nodespec.Cgroup{Mount: fields[4], Group: group}
 		switch tail[0] {
 		case "cgroup":
@@ -40,11 +41,13 @@ func parseHierarchies(mountinfo io.Reader, group string) ([]nodespec.Cgroup, err
 		default:
 			continue
 		}
+
 		if !seen[cg.Options] {
 			seen[cg.Options] = true
 			found = append(found, cg)
 		}
 	}
+
 	if err := lines.Err(); err != nil {
 		return nil, fmt.Errorf("read mounts: %w", err)
 	}
@@ -85,10 +88,12 @@ func createCgroups(groups []nodespec.Cgroup) error {
 				return err
 			}
 		}
+
 		if err := setCPUWeight(filepath.Dir(cg.Path())); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -123,14 +128,17 @@ func initCgroup(cg nodespec.Cgroup, dir string) error {
 			}
 		}
 	}
+
 	if cg.Options != "" || dir == cg.Path() {
 		return nil
 	}
+
 	// cgroup v2: delegate all available controllers to the nodes.
 	controllers, err := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
 	if err != nil {
 		return fmt.Errorf("list cgroup controllers: %w", err)
 	}
+
 	for _, c := range strings.Fields(string(controllers)) {
 		if err := os.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+"+c), 0); err != nil {
 			return fmt.Errorf("enable cgroup controller %s: %w", c, err)
@@ -155,6 +163,7 @@ func removeCgroups(ctx context.Context, groups []nodespec.Cgroup) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -166,6 +175,7 @@ func removeTree(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, e := range entries {
 		if !e.IsDir() {
 			continue
@@ -174,6 +184,7 @@ func removeTree(dir string) error {
 			return err
 		}
 	}
+
 	if err := syscall.Rmdir(dir); err != nil && !errors.Is(err, syscall.ENOENT) {
 		return &fs.PathError{Op: "rmdir", Path: dir, Err: err}
 	}

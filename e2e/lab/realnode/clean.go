@@ -28,8 +28,10 @@ func Clean(ctx context.Context, lab, dir string) error {
 	if lab == "" || !strings.HasPrefix(dir, "/") || dir == "/" {
 		return fmt.Errorf("%w: clean lab %q in %q: an absolute directory is needed", ErrInvalid, lab, dir)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, cleanTimeout)
 	defer cancel()
+
 	errs := []error{killNodeProcesses(ctx, dir), removeUplink(deviceName(lab, dir)), restoreLimits()}
 	groups, err := cgroupHierarchies(cgroupName(lab, dir))
 	errs = append(errs, err, removeCgroups(ctx, groups), waitForLoopDevices(ctx, dir))
@@ -45,6 +47,7 @@ func Preflight() []string {
 	if os.Geteuid() != 0 {
 		missing = append(missing, "real nodes need root: run as root, or use simulated nodes")
 	}
+
 	packages := []struct{ program, name string }{{"nft", "nftables"}, {xtablesBinary, "iptables"}, {"mount", "mount"},
 		{"nsenter", "util-linux"}}
 	for _, p := range packages {
@@ -52,6 +55,7 @@ func Preflight() []string {
 			missing = append(missing, fmt.Sprintf("real nodes need the program %s: apt-get install %s", p.program, p.name))
 		}
 	}
+
 	groups, err := cgroupHierarchies("")
 	switch {
 	case err != nil || len(groups) == 0:
@@ -63,6 +67,7 @@ func Preflight() []string {
 				fmt.Sprintf("real nodes need the cgroup controller %s: echo +%[1]s > %s/cgroup.subtree_control", c, groups[0].Mount))
 		}
 	}
+
 	return missing
 }
 

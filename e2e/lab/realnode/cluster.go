@@ -44,6 +44,7 @@ func createObjects(ctx context.Context, client kubernetes.Interface, c Cluster, 
 	if err != nil {
 		return fmt.Errorf("wait for the API server: %w", err)
 	}
+
 	for j, n := range plan.Nodes {
 		node := nodeObject(c.Nodes[j], n)
 		if plan.Network == Flannel { // Flannel crashes on a node without annotations; kubeadm sets this one
@@ -54,6 +55,7 @@ func createObjects(ctx context.Context, client kubernetes.Interface, c Cluster, 
 			return fmt.Errorf("create node %s: %w", n.Name, err)
 		}
 	}
+
 	return createDNS(ctx, client, plan)
 }
 
@@ -107,6 +109,7 @@ func createDNS(ctx context.Context, client kubernetes.Interface, plan ClusterPla
 			return err
 		},
 	}
+
 	for _, step := range steps {
 		// kube-system and the bootstrap roles appear shortly after /readyz.
 		err := retry(ctx, func() error {
@@ -119,6 +122,7 @@ func createDNS(ctx context.Context, client kubernetes.Interface, plan ClusterPla
 			return fmt.Errorf("create cluster DNS: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -171,6 +175,7 @@ func dnsDeployment(meta metav1.ObjectMeta) *appsv1.Deployment {
 			ProbeHandler:  corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/ready", Port: intstr.FromInt32(8181)}},
 		},
 	}
+
 	return &appsv1.Deployment{
 		ObjectMeta: meta,
 		Spec: appsv1.DeploymentSpec{
@@ -230,6 +235,7 @@ func checkReady(ctx context.Context, client kubernetes.Interface, plan ClusterPl
 			return fmt.Errorf("node %s is not Ready: Flannel has not reported yet, see its log", n.Name)
 		}
 	}
+
 	d, err := client.AppsV1().Deployments(metav1.NamespaceSystem).Get(ctx, dnsName, metav1.GetOptions{})
 	if err != nil {
 		return fmt.Errorf("get deployment %s: %w", dnsName, err)
@@ -247,6 +253,7 @@ func notReadyReason(node *corev1.Node) string {
 			return "it has the taint " + t.Key
 		}
 	}
+
 	switch _, ready := nodeutil.GetNodeCondition(&node.Status, corev1.NodeReady); {
 	case ready == nil:
 		return "its kubelet has not reported yet"
@@ -267,6 +274,7 @@ func retry(ctx context.Context, f func() error) error {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
+
 		// back off: the server is already busy
 		if sleep(ctx, min(50*time.Millisecond+time.Since(start)/20, time.Second/2)) != nil {
 			return last

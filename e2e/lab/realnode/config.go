@@ -89,6 +89,7 @@ func kubeletConfig(c ClusterPlan, n NodePlan, maxPods int32) string {
 	if c.StatusInterval > 0 { // the second field would default to the first, and make each check a write
 		status = fmt.Sprintf("nodeStatusUpdateFrequency: %s\nnodeStatusReportFrequency: 5m\n", c.StatusInterval)
 	}
+
 	return fmt.Sprintf(`apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 address: %[1]s
@@ -208,12 +209,14 @@ func components(c ClusterPlan, n NodePlan) []nodespec.Component {
 		}},
 		{Name: KubeProxy, After: nodespec.PhaseAPI, Args: []string{bin(c.binaryName(KubeProxy)), "--config=" + nodePath("proxy.yaml")}},
 	}
+
 	if c.Network == Flannel {
 		all = append(all, nodespec.Component{Name: string(Flannel), After: nodespec.PhaseAPI, Args: []string{
 			bin(string(Flannel)), "--kubeconfig-file=" + nodePath("flannel.kubeconfig"),
 			"--net-config-path=" + nodePath("flannel.json"), "--iface=" + nodeDevice,
 		}})
 	}
+
 	if c.Policies {
 		all = append(all, nodespec.Component{Name: Policies, After: nodespec.PhaseAPI, Args: []string{
 			bin(Policies), "--kubeconfig=" + nodePath("policies.kubeconfig"), "--pods=" + c.Pods.String(),
@@ -224,5 +227,6 @@ func components(c ClusterPlan, n NodePlan) []nodespec.Component {
 			path.Join(helpersInNode, CSIDriver), "node", volumesInNode, n.Name, c.Name,
 		}})
 	}
+
 	return all
 }

@@ -26,6 +26,7 @@ func (ns *Nodes) KillContainer(ctx context.Context, pod *corev1.Pod) error {
 	if err != nil {
 		return err
 	}
+
 	cmd, err := ns.Command(ctx, pod.Spec.NodeName, "sh", "-c", `kill -KILL "$0"`, pid)
 	if err != nil {
 		return err
@@ -43,10 +44,12 @@ func (ns *Nodes) mainProcess(pod *corev1.Pod) (root, pid string, err error) {
 	if len(statuses) == 0 || statuses[0].State.Running == nil {
 		return "", "", fmt.Errorf("the container of pod %s: %w", pod.Name, ErrNotRunning)
 	}
+
 	node, err := ns.PID(pod.Spec.NodeName)
 	if err != nil {
 		return "", "", err
 	}
+
 	root = filepath.Join("/proc", strconv.Itoa(node), "root")
 	id := strings.TrimPrefix(statuses[0].ContainerID, "containerd://")
 	text, err := os.ReadFile(filepath.Join(root, "run/containerd/io.containerd.runtime.v2.task/k8s.io", id, "init.pid"))

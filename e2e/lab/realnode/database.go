@@ -46,11 +46,14 @@ func (ns *Nodes) LoadDatabaseImage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	archive := filepath.Join(ns.state.Config.Dir, fmt.Sprintf("database-%d.tar", os.Getpid()))
 	defer os.Remove(archive)
+
 	if err := im.packTo(archive); err != nil {
 		return err
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	for _, c := range ns.state.Plan.Clusters {
 		for _, n := range c.Nodes {
@@ -64,10 +67,12 @@ func databaseImage(ctx context.Context, app string) (Image, error) {
 	if missing := DatabasePreflight(); len(missing) > 0 {
 		return Image{}, errors.New(strings.Join(missing, "\n"))
 	}
+
 	rsync, err := exec.LookPath("rsync")
 	if err != nil {
 		return Image{}, err
 	}
+
 	version := postgresVersion()
 	root := filepath.Join("/usr/lib/postgresql", version)
 	programs := []string{rsync, "/bin/sh", "/usr/bin/locale"} // initdb runs the last two
@@ -76,10 +81,12 @@ func databaseImage(ctx context.Context, app string) (Image, error) {
 	} {
 		programs = append(programs, filepath.Join(root, name))
 	}
+
 	libraries, err := sharedLibraries(ctx, programs)
 	if err != nil {
 		return Image{}, err
 	}
+
 	data := []string{filepath.Join("/usr/share/postgresql", version), "/usr/share/zoneinfo/UTC"}
 	return Image{
 		Name: DatabaseImage, Program: app, Args: []string{"postgres"}, Files: slices.Concat(programs, libraries, data),

@@ -30,14 +30,17 @@ func (ns *Nodes) request(ctx context.Context, node, verb, arg string) (net.Conn,
 	if err != nil {
 		return nil, err
 	}
+
 	var dialer net.Dialer
 	// The path through /proc/PID/root fits in a socket address however long the lab's directory is.
 	conn, err := dialer.DialContext(ctx, "unix", filepath.Join("/proc", strconv.Itoa(pid), "root", nodespec.ControlSocket))
 	if err != nil {
 		return nil, fmt.Errorf("reach node %s: %w", node, errors.Join(ErrNotRunning, err))
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
+
 	if err := errors.Join(conn.SetDeadline(time.Now().Add(requestTimeout)), roundTrip(conn, verb, arg),
 		conn.SetDeadline(time.Time{})); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s %s on node %s: %w", verb, arg, node, err), conn.Close())
@@ -51,6 +54,7 @@ func roundTrip(conn net.Conn, verb, arg string) error {
 	if _, err := fmt.Fprintln(conn, verb, arg); err != nil {
 		return err
 	}
+
 	var reply []byte
 	for buf := make([]byte, 1); buf[0] != '\n'; {
 		if _, err := conn.Read(buf); err != nil {
@@ -58,6 +62,7 @@ func roundTrip(conn net.Conn, verb, arg string) error {
 		}
 		reply = append(reply, buf[0])
 	}
+
 	if message := string(reply[:len(reply)-1]); message != "ok" {
 		return errors.New(message)
 	}

@@ -38,5 +38,6 @@ func checkDiskSpace(dir string, required uint64) error {
 		return fmt.Errorf("%w of %s: %d MiB are free, a lab with real nodes needs %d, and kubelets evict pods below %d. Remove files, or set SPILLWAY_LAB_DIR to a directory on another disk",
 			ErrDiskFull, dir, free/mib, required/mib, uint64(evictionThreshold/mib))
 	}
+
 	return nil
 }

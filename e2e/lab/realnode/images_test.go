@@ -57,6 +57,7 @@ func TestImagePack(t *testing.T) {
 	if !bytes.Equal(first.Bytes(), second.Bytes()) {
 		t.Error("the same image gives different archives")
 	}
+
 	files := readTar(t, first.Bytes())
 	var entries tarball.Manifest
 	if err := json.Unmarshal(files["manifest.json"], &entries); err != nil || len(entries) != 1 {
@@ -65,10 +66,12 @@ func TestImagePack(t *testing.T) {
 	if diff := cmp.Diff([]string{AppImage}, entries[0].RepoTags); diff != "" {
 		t.Errorf("tags: -want +got:\n%s", diff)
 	}
+
 	var config v1.ConfigFile
 	if err := json.Unmarshal(files[entries[0].Config], &config); err != nil {
 		t.Fatal(err)
 	}
+
 	want := v1.Config{Entrypoint: []string{"/app"}, Cmd: []string{"serve"}, Env: []string{"PATH=/"}, WorkingDir: "/"}
 	if diff := cmp.Diff(want, config.Config); diff != "" {
 		t.Errorf("config: -want +got:\n%s", diff)
@@ -76,6 +79,7 @@ func TestImagePack(t *testing.T) {
 	if digest, _, _ := strings.Cut(entries[0].Layers[0], "."); digest != config.RootFS.DiffIDs[0].Hex {
 		t.Errorf("layer %s has the digest %s", entries[0].Layers[0], config.RootFS.DiffIDs[0])
 	}
+
 	layer := readTar(t, files[entries[0].Layers[0]])
 	if _, ok := layer["tar"]; !ok {
 		t.Error("the program has no other name in the image")
@@ -102,17 +106,20 @@ func TestCloneStore_SharesOnlyImmutableFiles(t *testing.T) {
 		"overlay/metadata.db":      false,
 		"metadata.v1.bolt/meta.db": false,
 	}
+
 	for name := range shared {
 		if err := writeFiles(from, map[string]string{name: "content of " + name}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := os.Symlink("x", filepath.Join(from, "overlay/snapshots/1/fs/link")); err != nil {
 		t.Fatal(err)
 	}
 	if err := cloneStore(from, to); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, want := range shared {
 		content, err := os.ReadFile(filepath.Join(to, name))
 		if err != nil || string(content) != "content of "+name {
@@ -122,6 +129,7 @@ func TestCloneStore_SharesOnlyImmutableFiles(t *testing.T) {
 			t.Errorf("%s: same file %v, want %v", name, got, want)
 		}
 	}
+
 	if link, err := os.Readlink(filepath.Join(to, "overlay/snapshots/1/fs/link")); err != nil || link != "x" {
 		t.Errorf("link: %q, %v", link, err)
 	}

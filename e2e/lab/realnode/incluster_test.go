@@ -23,6 +23,7 @@ func TestInCluster(t *testing.T) {
 		pods     = "10.9.0.0/16"
 		services = "10.8.0.0/16"
 	)
+
 	l, err := lab.Up(t.Context(), lab.Options{InCluster: true, Progress: logWriter{t}, Clusters: []lab.ClusterOptions{
 		{Name: "east", Real: 2, Metrics: true, PodCIDR: pods, ServiceCIDR: services},
 		{Name: "west", Real: 2, PodCIDR: pods, ServiceCIDR: services},
@@ -35,6 +36,7 @@ func TestInCluster(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	c := &testLab{T: t, lab: l, nodes: l.RealNodes(), names: []string{"east", "west"},
 		kube: map[string]kubernetes.Interface{}, pods: map[string][]corev1.Pod{}}
 	c.startPods()
@@ -47,6 +49,7 @@ func TestInCluster(t *testing.T) {
 			t.Errorf("the proxy of %s is not reached from a node: %v", name, err)
 		}
 	}
+
 	gone := c.pods["east"][0]
 	left := c.pods["east"][1]
 	if gone.Spec.NodeName > left.Spec.NodeName {
@@ -55,6 +58,7 @@ func TestInCluster(t *testing.T) {
 	if err := l.Cluster("east").Kill(t.Context(), gone.Spec.NodeName); err != nil {
 		t.Fatal(err)
 	}
+
 	c.checkKubeletAccess("east", left)
 	if err := c.checkProxy("east", "pods", left.Name+":8080", left.Name); err != nil {
 		t.Errorf("a pod is not reached when the first node is gone: %v", err)
@@ -73,6 +77,7 @@ func (c *testLab) checkProxy(cluster, resource, name string, pods ...string) err
 	if err != nil {
 		return fmt.Errorf("%s: %s %s: %w", cluster, resource, name, err)
 	}
+
 	for _, pod := range pods {
 		if strings.Contains(string(answer), pod) {
 			return nil

@@ -44,6 +44,7 @@ func TestRealNodes_OwnerKilled(t *testing.T) {
 	if _, err := lab.Binaries(t.Context(), logWriter{t}, lab.BinaryNames(true)...); err != nil {
 		t.Fatal(err)
 	}
+
 	before := readHostState(t)
 	triggers := framework.ShortOrLong([]string{"ready after"}, []string{"API server ready", "real nodes joining", "ready after"})
 	for i, trigger := range triggers {
@@ -53,12 +54,14 @@ func TestRealNodes_OwnerKilled(t *testing.T) {
 		if err := lab.Sweep(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		t.Logf("killed at %q, swept in %.2f s", trigger, time.Since(start).Seconds())
 		leakCheck{lab: name, dir: lab.Dir(name), uplink: plan.Uplink}.expectNoLeaks(t)
 		if _, err := os.Stat(lab.Dir(name)); !os.IsNotExist(err) {
 			t.Errorf("the lab's directory: %v", err)
 		}
 	}
+
 	if diff := cmp.Diff(before, readHostState(t)); diff != "" {
 		t.Errorf("the machine has changed: -before +after:\n%s", diff)
 	}
@@ -80,6 +83,7 @@ func killOwner(t *testing.T, name, trigger string) realnode.Plan {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	}()
+
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if !strings.Contains(lines.Text(), trigger) {
 			continue
@@ -90,6 +94,7 @@ func killOwner(t *testing.T, name, trigger string) realnode.Plan {
 		}
 		return nodes.Plan()
 	}
+
 	t.Fatalf("the owner exited without printing %q", trigger)
 	return realnode.Plan{}
 }

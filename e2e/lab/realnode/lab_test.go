@@ -58,10 +58,12 @@ type testLab struct {
 func TestRealNodes(t *testing.T) {
 	requireRealNodes(t)
 	before := readHostState(t)
+
 	// Build the binaries first, so that the build is not timed.
 	if _, err := lab.Binaries(t.Context(), logWriter{t}, lab.BinaryNames(true)...); err != nil {
 		t.Fatal(err)
 	}
+
 	start := time.Now()
 	l, err := lab.Up(t.Context(), lab.Options{Progress: logWriter{t}, Clusters: []lab.ClusterOptions{
 		{Name: "east", Real: 2, Metrics: true}, {Name: "west", Real: 2},
@@ -69,6 +71,7 @@ func TestRealNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Logf("two clusters of two real nodes, Ready with DNS: %.1f s", time.Since(start).Seconds())
 	c := &testLab{T: t, lab: l, nodes: l.RealNodes(), names: []string{"east", "west"},
 		kube: map[string]kubernetes.Interface{}, pods: map[string][]corev1.Pod{}}
@@ -78,6 +81,7 @@ func TestRealNodes(t *testing.T) {
 		if err := l.Down(context.WithoutCancel(t.Context())); err != nil {
 			t.Error(err)
 		}
+
 		t.Logf("down: %.1f s", time.Since(start).Seconds())
 		leaks.expectNoLeaks(t)
 		if diff := cmp.Diff(before, readHostState(t)); diff != "" {
@@ -87,6 +91,7 @@ func TestRealNodes(t *testing.T) {
 			t.Errorf("clean again: %v", err)
 		}
 	})
+
 	c.startPods()
 	for _, step := range []struct {
 		name string
@@ -119,6 +124,7 @@ func (c *testLab) startPods() {
 		if err != nil {
 			c.Fatal(err)
 		}
+
 		c.kube[name] = client
 		if _, err := client.AppsV1().DaemonSets("default").Create(c.Context(), appDaemonSet(), metav1.CreateOptions{}); err != nil {
 			c.Fatal(err)
@@ -127,6 +133,7 @@ func (c *testLab) startPods() {
 			c.Fatal(err)
 		}
 	}
+
 	for _, name := range c.names {
 		c.pods[name] = c.waitPods(name, "app=app", 2)
 	}
@@ -142,6 +149,7 @@ func (c *testLab) waitPods(cluster, selector string, n int) []corev1.Pod {
 		if err != nil {
 			return err
 		}
+
 		pods = list.Items
 		ready := 0
 		for _, p := range pods {
@@ -149,6 +157,7 @@ func (c *testLab) waitPods(cluster, selector string, n int) []corev1.Pod {
 				ready++
 			}
 		}
+
 		if ready != n {
 			return fmt.Errorf("%s: %d of %d pods are Ready", cluster, ready, n)
 		}
@@ -171,6 +180,7 @@ func (c *testLab) eventually(timeout time.Duration, f func() error) {
 	c.Helper()
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
+
 	deadline := time.Now().Add(timeout)
 	for {
 		err := f()
@@ -191,6 +201,7 @@ func (c *testLab) execApp(cluster string, pod corev1.Pod, args ...string) (strin
 	if !ok {
 		return "", errors.New("no REST client")
 	}
+
 	request := client.Post().Resource("pods").Namespace(pod.Namespace).Name(pod.Name).SubResource("exec").
 		VersionedParams(&corev1.PodExecOptions{Command: append([]string{"/app"}, args...), Stdout: true, Stderr: true},
 			scheme.ParameterCodec)
@@ -198,6 +209,7 @@ func (c *testLab) execApp(cluster string, pod corev1.Pod, args ...string) (strin
 	if err != nil {
 		return "", err
 	}
+
 	var out, errs bytes.Buffer // separate buffers, because the streams are written concurrently
 	err = executor.StreamWithContext(c.Context(), remotecommand.StreamOptions{Stdout: &out, Stderr: &errs})
 	return out.String() + errs.String(), err
@@ -235,6 +247,7 @@ func (c *testLab) serviceAndDNS() {
 		if err != nil {
 			c.Fatal(err)
 		}
+
 		for _, from := range c.pods[name] {
 			c.eventually(2*time.Minute, func() error { // kube-proxy learns of endpoints a moment after they are Ready
 				out, err := c.execApp(name, from, "get", "http://"+service.Spec.ClusterIP+"/")
@@ -265,15 +278,18 @@ func (c *testLab) logsAndExitCode() {
 	if err != nil || string(log) != "serving on :8080\n" {
 		c.Errorf("log of %s: %q, %v", pod.Name, log, err)
 	}
+
 	exiting := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "ending", Namespace: "default"},
 		Spec: corev1.PodSpec{RestartPolicy: corev1.RestartPolicyNever, Containers: []corev1.Container{
 			{Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"exit", "7"}},
 		}},
 	}
+
 	if _, err := client.CoreV1().Pods("default").Create(c.Context(), exiting, metav1.CreateOptions{}); err != nil {
 		c.Fatal(err)
 	}
+
 	c.eventually(2*time.Minute, func() error {
 		p, err := client.CoreV1().Pods("default").Get(c.Context(), "ending", metav1.GetOptions{})
 		if err != nil {
@@ -285,6 +301,7 @@ func (c *testLab) logsAndExitCode() {
 		if code := p.Status.ContainerStatuses[0].State.Terminated.ExitCode; code != 7 {
 			c.Errorf("exit code %d, want 7", code)
 		}
+
 		return nil
 	})
 }
@@ -296,16 +313,19 @@ func (c *testLab) betweenClusters() {
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	west := c.nodes.Plan().Clusters[1]
 	c.expectOutput("east", from, []string{"pod: app-"},
 		"get", fmt.Sprintf("http://%s:%d/", west.Nodes[0].Addr, service.Spec.Ports[0].NodePort))
 	if out, err := c.execApp("east", from, "get", "http://"+c.pods["west"][0].Status.PodIP+":8080/"); err == nil {
 		c.Errorf("a pod of west answered a pod of east through the router: %s", out)
 	}
+
 	server, err := url.Parse(c.lab.Cluster("west").Config().Host)
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	out, err := c.execApp("east", from, "get", "https://"+west.APIServer.String()+":"+server.Port()+"/version")
 	if err == nil || !strings.Contains(out, "certificate") { // reachable, but its certificate is from another CA
 		c.Errorf("west's API server from a pod of east: %v: %s", err, out)
@@ -332,15 +352,18 @@ func (c *testLab) restartedComponents() {
 	if err := c.nodes.KillComponent(c.Context(), node, realnode.Kubelet); err != nil {
 		c.Fatal(err)
 	}
+
 	c.expectOutput("east", other, []string{"pod: " + pod.Name}, "get", "http://"+pod.Status.PodIP+":8080/")
 	if out, err := c.execApp("east", pod, "env"); err == nil {
 		c.Errorf("exec without a kubelet worked: %s", out)
 	}
+
 	for _, component := range []string{realnode.Containerd, realnode.Kubelet, realnode.KubeProxy} {
 		if err := c.nodes.RestartComponent(c.Context(), node, component); err != nil {
 			c.Fatal(err)
 		}
 	}
+
 	c.eventually(2*time.Minute, func() error {
 		_, err := c.execApp("east", pod, "get", "http://app/")
 		return err
@@ -359,6 +382,7 @@ func (c *testLab) killedNode() {
 	if err := c.nodes.Kill(c.Context(), node); err != nil {
 		c.Fatal(err)
 	}
+
 	c.Logf("node killed: %.2f s", time.Since(start).Seconds())
 	if _, err := c.nodes.PID(node); !errors.Is(err, realnode.ErrNotRunning) {
 		c.Errorf("process of a killed node: %v", err)
@@ -369,10 +393,12 @@ func (c *testLab) killedNode() {
 	if err := c.nodes.Kill(c.Context(), node); err != nil {
 		c.Errorf("killing a dead node: %v", err)
 	}
+
 	start = time.Now()
 	if err := c.nodes.Restart(c.Context(), node); err != nil {
 		c.Fatal(err)
 	}
+
 	c.waitForPodRecovery("west", pod, other)
 	c.Logf("node back with its pods: %.1f s", time.Since(start).Seconds())
 }
@@ -389,6 +415,7 @@ func (c *testLab) waitForPodRecovery(cluster string, pod, other corev1.Pod) {
 			return fmt.Errorf("pod %s: UID %s, Ready %v, %d restarts", p.Name, p.UID, isReady(*p),
 				p.Status.ContainerStatuses[0].RestartCount)
 		}
+
 		out, err := c.execApp(cluster, other, "get", "http://"+p.Status.PodIP+":8080/")
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
@@ -401,10 +428,12 @@ func (c *testLab) unknownNames() {
 	if err := c.nodes.Kill(c.Context(), "nobody"); !errors.Is(err, realnode.ErrInvalid) {
 		c.Errorf("kill an unknown node: %v", err)
 	}
+
 	err := c.nodes.KillComponent(c.Context(), "east-real-1", "nothing")
 	if err == nil || !strings.Contains(err.Error(), `no component "nothing"`) {
 		c.Errorf("kill an unknown component: %v", err)
 	}
+
 	cmd, err := c.nodes.Command(c.Context(), "east-real-1", "hostname")
 	if err != nil {
 		c.Fatal(err)
@@ -431,6 +460,7 @@ func TestClean_AfterPartialStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tools := realnode.Tools{
 		Cache:  t.TempDir(),
 		Binary: func(_ context.Context, name string) (string, error) { return paths[name], nil },
@@ -441,12 +471,15 @@ func TestClean_AfterPartialStart(t *testing.T) {
 		Name: "half", Nodes: make([]realnode.Node, 2),
 		PodCIDR: netip.MustParsePrefix("10.100.0.0/16"), ServiceCIDR: netip.MustParsePrefix("10.200.0.0/16"),
 	}}}
+
 	plan, err := realnode.Reserve(t.Context(), cfg, tools)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	go func() { // as soon as a node runs
 		nodes, _ := realnode.Open(dir)
 		for nodes != nil && ctx.Err() == nil {
@@ -455,14 +488,17 @@ func TestClean_AfterPartialStart(t *testing.T) {
 			}
 		}
 	}()
+
 	if _, err := realnode.Start(ctx, cfg, plan, tools, []realnode.ControlPlane{unreachablePlane{}}); err == nil {
 		t.Error("started without an API server")
 	}
+
 	for range 2 {
 		if err := realnode.Clean(t.Context(), cfg.Lab, dir); err != nil {
 			t.Error(err)
 		}
 	}
+
 	leakCheck{lab: cfg.Lab, dir: dir, uplink: plan.Uplink}.expectNoLeaks(t)
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the nodes' directory: %v", err)

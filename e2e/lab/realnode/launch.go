@@ -35,10 +35,12 @@ func launch(ctx context.Context, nodeInit string, spec nodespec.Spec, in *os.Fil
 	if err := os.MkdirAll(filepath.Join(spec.Dir, "log"), 0o755); err != nil {
 		return 0, fmt.Errorf("create directory of %s: %w", spec.Hostname, err)
 	}
+
 	file := filepath.Join(spec.Dir, "spec.json")
 	if err := spec.Write(file); err != nil {
 		return 0, err
 	}
+
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, nodeInit, "launch", file)
 	cmd.Env = append(os.Environ(), nodespec.EnvLab+"="+spec.Lab, nodespec.EnvNode+"="+spec.Dir)
@@ -50,10 +52,12 @@ func launch(ctx context.Context, nodeInit string, spec nodespec.Spec, in *os.Fil
 	if err := cmd.Run(); err != nil {
 		return 0, fmt.Errorf("start %s: %w: %s%s", spec.Hostname, err, stderr.String(), tailLog(filepath.Join(spec.Dir, "log", "init.log")))
 	}
+
 	pid, err := strconv.Atoi(strings.TrimSpace(stdout.String()))
 	if err != nil {
 		return 0, fmt.Errorf("start %s: %w", spec.Hostname, err)
 	}
+
 	_ = os.WriteFile(filepath.Join(spec.Dir, initPIDFile), []byte(strconv.Itoa(pid)), 0o644) // only a cache for findInitPID
 	return pid, nil
 }
@@ -65,6 +69,7 @@ func launchPhased(ctx context.Context, nodeInit string, spec nodespec.Spec) (*in
 		return nil, fmt.Errorf("start %s: %w", spec.Hostname, err)
 	}
 	defer r.Close()
+
 	pid, err := launch(ctx, nodeInit, spec, r)
 	if err != nil {
 		w.Close()

@@ -40,6 +40,7 @@ func readHostState(t *testing.T) hostState {
 		}
 		m.Sysctls[name] = strings.TrimSpace(string(value))
 	}
+
 	return m
 }
 
@@ -52,6 +53,7 @@ func (lc leakCheck) expectNoLeaks(t *testing.T) {
 	if link, err := netlink.LinkByName(lc.uplink); err == nil {
 		t.Errorf("device %s is left", link.Attrs().Name)
 	}
+
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		t.Fatal(err)
@@ -62,6 +64,7 @@ func (lc leakCheck) expectNoLeaks(t *testing.T) {
 	if left, _ := filepath.Glob("/run/netns/*" + lc.lab + "*"); len(left) > 0 {
 		t.Errorf("network namespaces are left: %s", left)
 	}
+
 	err = filepath.WalkDir("/sys/fs/cgroup", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && strings.Contains(d.Name(), "-"+lc.lab+"-") {
 			t.Errorf("cgroup %s is left", path)
@@ -71,6 +74,7 @@ func (lc leakCheck) expectNoLeaks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	lc.expectNoProcesses(t)
 	expectLimitRestored(t)
 }
@@ -82,11 +86,13 @@ func expectLimitRestored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, l := range links {
 		if strings.HasPrefix(l.Attrs().Name, "spill-") {
 			return
 		}
 	}
+
 	if saved, err := os.ReadFile("/run/spillway-lab-inotify"); err == nil {
 		t.Errorf("the number of inotify instances is not back at %s", saved)
 	}
@@ -101,6 +107,7 @@ func (lc leakCheck) expectNoProcesses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, proc := range procs {
 		environ, _ := os.ReadFile(filepath.Join(proc, "environ"))
 		if bytes.Contains(environ, []byte("SPILLWAY_LAB="+lc.lab+"\x00")) {
@@ -108,10 +115,12 @@ func (lc leakCheck) expectNoProcesses(t *testing.T) {
 			t.Errorf("process %s is left: %q", proc, cmdline)
 		}
 	}
+
 	files, err := filepath.Glob("/proc/self/fd/*")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, file := range files {
 		if target, _ := os.Readlink(file); strings.HasPrefix(target, "net:") {
 			t.Errorf("a file is open on the network namespace %s", target)

@@ -42,15 +42,18 @@ func restoreLimits() error {
 		return err
 	}
 	defer unlock()
+
 	links, err := netlink.LinkList()
 	if err != nil {
 		return fmt.Errorf("list devices: %w", err)
 	}
+
 	for _, l := range links {
 		if strings.HasPrefix(l.Attrs().Name, devicePrefix) {
 			return nil
 		}
 	}
+
 	saved, err := readNumber(inotifyBackupFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -58,6 +61,7 @@ func restoreLimits() error {
 	if err != nil {
 		return err
 	}
+
 	current, err := readNumber(inotifySysctl)
 	if err != nil {
 		return err
@@ -70,6 +74,7 @@ func restoreLimits() error {
 	if err := os.Remove(inotifyBackupFile); err != nil {
 		return fmt.Errorf("remove saved number of inotify instances: %w", err)
 	}
+
 	return nil
 }
 

@@ -20,10 +20,12 @@ func usedCIDRs() ([]netip.Prefix, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the machine's addresses: %w", err)
 	}
+
 	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
 	if err != nil {
 		return nil, fmt.Errorf("list the machine's routes: %w", err)
 	}
+
 	var used []netip.Prefix
 	add := func(n *net.IPNet) {
 		if n == nil {
@@ -33,9 +35,11 @@ func usedCIDRs() ([]netip.Prefix, error) {
 			used = append(used, p.Masked())
 		}
 	}
+
 	for _, a := range addrs {
 		add(a.IPNet)
 	}
+
 	for _, r := range routes {
 		add(r.Dst)
 	}
@@ -76,27 +80,32 @@ func connectRouter(plan Plan, router int) error {
 		return err
 	}
 	defer h.Close()
+
 	uplink := &netlink.Veth{
 		LinkAttrs: netlink.LinkAttrs{Name: plan.Uplink}, PeerName: plan.UplinkPeer, PeerNamespace: netlink.NsPid(router),
 	}
 	if err := netlink.LinkAdd(uplink); err != nil {
 		return fmt.Errorf("create device %s: %w", plan.Uplink, err)
 	}
+
 	host, err := netlink.NewHandle()
 	if err != nil {
 		return fmt.Errorf("open netlink: %w", err)
 	}
 	defer host.Close()
+
 	hostAddrs := make([]netip.Addr, 0, len(plan.Clusters))
 	for _, c := range plan.Clusters {
 		hostAddrs = append(hostAddrs, c.APIServer)
 	}
+
 	if err := configureLink(host, plan.Uplink, plan.Transfer.Bits(), hostAddrs...); err != nil {
 		return err
 	}
 	if err := configureLink(h, plan.UplinkPeer, plan.Transfer.Bits(), plan.RouterAddr); err != nil {
 		return err
 	}
+
 	for _, c := range plan.Clusters {
 		bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: c.Bridge}}
 		if err := h.LinkAdd(bridge); err != nil {
@@ -109,6 +118,7 @@ func connectRouter(plan Plan, router int) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -118,11 +128,13 @@ func configureLink(h *netlink.Handle, device string, bits int, addrs ...netip.Ad
 	if err != nil {
 		return fmt.Errorf("find device %s: %w", device, err)
 	}
+
 	for _, a := range addrs {
 		if err := h.AddrReplace(link, &netlink.Addr{IPNet: toIPNet(a, bits)}); err != nil {
 			return fmt.Errorf("add address %s to device %s: %w", a, device, err)
 		}
 	}
+
 	if err := h.LinkSetUp(link); err != nil {
 		return fmt.Errorf("bring device %s up: %w", device, err)
 	}
@@ -151,23 +163,27 @@ func connectNode(attachment nodeAttachment, pid int) error {
 	if err := attachToBridge(attachment, pid); err != nil {
 		return err
 	}
+
 	h, err := netlinkHandleForPID(pid)
 	if err != nil {
 		return err
 	}
 	defer h.Close()
+
 	if err := configureLink(h, nodeDevice, c.NodeCIDR.Bits(), n.Addr); err != nil {
 		return err
 	}
 	if err := replaceRoute(h, nodeDevice, netip.PrefixFrom(netip.IPv4Unspecified(), 0), c.Gateway); err != nil {
 		return err
 	}
+
 	switch c.Network {
 	case Flat:
 		return addPolicyRules(h, c, n)
 	case Flannel: // Flannel installs its own routes
 		return nil
 	}
+
 	for _, owner := range c.Nodes {
 		for _, pods := range owner.Pods {
 			if err := routePods(h, attachment, owner, pods); err != nil {
@@ -186,6 +202,7 @@ func attachToBridge(attachment nodeAttachment, pid int) error {
 		return err
 	}
 	defer h.Close()
+
 	bridge, err := h.LinkByName(c.Bridge)
 	if err != nil {
 		return fmt.Errorf("find bridge %s: %w", c.Bridge, err)
@@ -195,6 +212,7 @@ func attachToBridge(attachment nodeAttachment, pid int) error {
 			return fmt.Errorf("remove old port %s: %w", n.Port, err)
 		}
 	}
+
 	port := &netlink.Veth{
 		LinkAttrs: netlink.LinkAttrs{Name: n.Port, MasterIndex: bridge.Attrs().Index},
 		PeerName:  nodeDevice, PeerNamespace: netlink.NsPid(pid), PeerHardwareAddr: hardwareAddr(c.Network, n),
@@ -205,6 +223,7 @@ func attachToBridge(attachment nodeAttachment, pid int) error {
 	if err := h.LinkSetUp(port); err != nil {
 		return fmt.Errorf("bring port %s up: %w", n.Port, err)
 	}
+
 	return nil
 }
 
@@ -218,6 +237,7 @@ func removeUplink(device string) error {
 		}
 		return fmt.Errorf("find device %s: %w", device, err)
 	}
+
 	if err := netlink.LinkDel(link); err != nil && !errors.Is(err, syscall.ENODEV) {
 		return fmt.Errorf("remove device %s: %w", device, err)
 	}

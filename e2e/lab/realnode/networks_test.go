@@ -36,6 +36,7 @@ func TestNetworks(t *testing.T) {
 		options = append(options, lab.ClusterOptions{Name: string(network), Real: 2, Network: network,
 			Policies: network == enforcingNetwork})
 	}
+
 	start := time.Now()
 	l, err := lab.Up(t.Context(), lab.Options{Progress: logWriter{t}, Clusters: options})
 	if err != nil {
@@ -47,6 +48,7 @@ func TestNetworks(t *testing.T) {
 		}
 		t.Logf("everything: %.1f s", time.Since(start).Seconds())
 	})
+
 	c.lab = l
 	c.nodes = l.RealNodes()
 	c.startPods()
@@ -54,6 +56,7 @@ func TestNetworks(t *testing.T) {
 		name string
 		run  func(*testLab)
 	}
+
 	steps := []step{
 		{"PodToPod", (*testLab).podToPod},
 		{"NodeToPod", (*testLab).nodeToPod},
@@ -61,10 +64,12 @@ func TestNetworks(t *testing.T) {
 		{"Outside", (*testLab).egressMasquerade},
 		{"AddressesAreWhereTheNetworkSays", (*testLab).podIPAllocation},
 	}
+
 	if framework.IsLong() {
 		steps = append(steps, step{"Policies", (*testLab).policies}, step{"AddBlock", (*testLab).addBlock},
 			step{"Reboot", (*testLab).reboot})
 	}
+
 	for _, step := range steps {
 		t.Run(step.name, func(t *testing.T) {
 			sub := *c
@@ -100,10 +105,12 @@ func (c *testLab) egressMasquerade() {
 		local := appService()
 		local.Name = "local"
 		local.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+
 		service, err := c.kube[c.names[to]].CoreV1().Services("default").Create(c.Context(), local, metav1.CreateOptions{})
 		if err != nil {
 			c.Fatal(err)
 		}
+
 		address := fmt.Sprintf("http://%s:%d/", c.nodes.Plan().Clusters[to].Nodes[0].Addr, service.Spec.Ports[0].NodePort)
 		for _, from := range c.pods[name] {
 			node := c.nodePlan(i, from.Spec.NodeName)
@@ -165,6 +172,7 @@ func (c *testLab) publishedPodCIDRs(cluster string) map[string][]netip.Prefix {
 			published[node] = append(published[node], netip.MustParsePrefix(r))
 		}
 	}
+
 	switch realnode.Network(cluster) {
 	case realnode.Blocks:
 		for _, o := range c.listObjects(cluster, "crd.projectcalico.org", "v1", "blockaffinities") {
@@ -186,6 +194,7 @@ func (c *testLab) publishedPodCIDRs(cluster string) map[string][]netip.Prefix {
 			add(n.Name, netip.PrefixFrom(n.Addr, 24).Masked().String())
 		}
 	}
+
 	return published
 }
 
@@ -198,10 +207,12 @@ func (c *testLab) flannelRoutes(add func(node string, cidrs ...string)) {
 		if err != nil {
 			c.Fatal(err)
 		}
+
 		out, err := show.Output()
 		if err != nil {
 			c.Fatal(err)
 		}
+
 		to, _, _ := strings.Cut(string(out), " ")
 		add(n.Name, to)
 	}
@@ -213,6 +224,7 @@ func (c *testLab) listObjects(cluster, group, version, resource string) []unstru
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	list, err := client.Resource(schema.GroupVersionResource{Group: group, Version: version, Resource: resource}).List(c.Context(),
 		metav1.ListOptions{})
 	if err != nil {
@@ -237,16 +249,19 @@ func (c *testLab) addBlock() {
 			c.Error(err)
 		}
 	}()
+
 	select {
 	case <-ready:
 	case err := <-served:
 		served <- nil
 		c.Fatal(err)
 	}
+
 	attached, err := lab.Attach(c.lab.Name())
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	block, err := attached.Cluster(name).AddBlock(c.Context(), node)
 	if err != nil {
 		c.Fatal(err)
@@ -258,6 +273,7 @@ func (c *testLab) addBlock() {
 		!strings.Contains(err.Error(), "network flat") {
 		c.Errorf("a block in a flat network: %v", err)
 	}
+
 	pod := c.startPod(name, node, "next")
 	if !block.Contains(netip.MustParseAddr(pod.Status.PodIP)) {
 		c.Errorf("the next pod has address %s, want one of %s", pod.Status.PodIP, block)

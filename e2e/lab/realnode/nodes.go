@@ -75,6 +75,7 @@ func (ns *Nodes) Kill(ctx context.Context, node string) error {
 	if err := killNodeProcesses(ctx, ns.Dir(node)); err != nil {
 		return err
 	}
+
 	groups, err := ns.cgroups(node)
 	if err != nil {
 		return err
@@ -88,22 +89,27 @@ func (ns *Nodes) Restart(ctx context.Context, node string) error {
 	if err := ns.Kill(ctx, node); err != nil {
 		return err
 	}
+
 	current, err := readState(ns.state.Config.Dir)
 	if err != nil {
 		return err
 	}
+
 	i, j, err := current.Plan.findNode(node)
 	if err != nil {
 		return err
 	}
+
 	router, err := ns.RouterPID()
 	if err != nil {
 		return err
 	}
+
 	spec, err := nodespec.Read(filepath.Join(ns.Dir(node), "spec.json"))
 	if err != nil {
 		return err
 	}
+
 	c := current.Plan.Clusters[i]
 	started, err := boot(ctx, ns.state.NodeInit, spec, nodeAttachment{cluster: c, node: c.Nodes[j], router: router})
 	if err != nil {

@@ -127,13 +127,16 @@ func NewPlan(cfg Config, used []netip.Prefix) (Plan, error) {
 	if err := cfg.validate(); err != nil {
 		return Plan{}, err
 	}
+
 	for _, c := range cfg.Clusters {
 		used = append(used[:len(used):len(used)], c.PodCIDR, c.ServiceCIDR)
 	}
+
 	block, err := freeBlock(cfg.Lab, used)
 	if err != nil {
 		return Plan{}, err
 	}
+
 	transfer := subnet(block, subnetBits, 0)
 	plan := Plan{
 		Block:      block,
@@ -142,10 +145,12 @@ func NewPlan(cfg Config, used []netip.Prefix) (Plan, error) {
 		Transfer:   transfer,
 		RouterAddr: nthAddr(transfer, 1),
 	}
+
 	cidrs, err := nodeCIDRs(cfg.Clusters, block)
 	if err != nil {
 		return Plan{}, err
 	}
+
 	for i, c := range cfg.Clusters {
 		cp, err := planCluster(c, i, cidrs[i])
 		if err != nil {
@@ -154,6 +159,7 @@ func NewPlan(cfg Config, used []netip.Prefix) (Plan, error) {
 		cp.APIServer = nthAddr(transfer, 2+i)
 		plan.Clusters = append(plan.Clusters, cp)
 	}
+
 	return plan, nil
 }
 
@@ -173,6 +179,7 @@ func planCluster(c Cluster, i int, nodes netip.Prefix) (ClusterPlan, error) {
 		Release:        c.Release,
 		DNS:            nthAddr(c.ServiceCIDR, dnsOffset),
 	}
+
 	podBits := max(maxPodBits, c.PodCIDR.Bits()+4)
 	if podBits > 28 || len(c.Nodes) > 1<<(podBits-c.PodCIDR.Bits()) {
 		return cp, fmt.Errorf("%w: cluster %s: pod CIDR %s is too small for %d nodes: use a /16", ErrInvalid, c.Name,
@@ -181,6 +188,7 @@ func planCluster(c Cluster, i int, nodes netip.Prefix) (ClusterPlan, error) {
 	if len(c.Nodes) > 1<<(32-subnetBits)-firstNodeOffset-1 {
 		return cp, fmt.Errorf("%w: cluster %s: %d nodes are too many", ErrInvalid, c.Name, len(c.Nodes))
 	}
+
 	for j, n := range c.Nodes {
 		cp.Nodes = append(cp.Nodes, NodePlan{
 			Name:    n.name(c.Name, j),
@@ -189,6 +197,7 @@ func planCluster(c Cluster, i int, nodes netip.Prefix) (ClusterPlan, error) {
 			Port:    fmt.Sprintf("node-%d-%d", i, j),
 		})
 	}
+
 	return cp, cp.allocatePodCIDRs()
 }
 
@@ -206,6 +215,7 @@ func (cfg Config) validate() error {
 	case len(cfg.Clusters) > 1<<(subnetBits-blockBits)-4:
 		return fmt.Errorf("%w: %d clusters are too many", ErrInvalid, len(cfg.Clusters))
 	}
+
 	seen := map[string]bool{}
 	for _, c := range cfg.Clusters {
 		for _, p := range []netip.Prefix{c.PodCIDR, c.ServiceCIDR} {
@@ -213,12 +223,14 @@ func (cfg Config) validate() error {
 				return fmt.Errorf("%w: cluster %s: %q is not an IPv4 CIDR such as 10.100.0.0/16", ErrInvalid, c.Name, p)
 			}
 		}
+
 		if c.PodCIDR.Overlaps(c.ServiceCIDR) {
 			return fmt.Errorf("%w: cluster %s: pods %s and services %s overlap", ErrInvalid, c.Name, c.PodCIDR, c.ServiceCIDR)
 		}
 		if err := c.validateNetwork(); err != nil {
 			return err
 		}
+
 		for j, n := range c.Nodes {
 			name := n.name(c.Name, j)
 			if seen[name] {
@@ -227,6 +239,7 @@ func (cfg Config) validate() error {
 			seen[name] = true
 		}
 	}
+
 	return nil
 }
 
@@ -253,6 +266,7 @@ func freeBlock(lab string, used []netip.Prefix) (netip.Prefix, error) {
 			}
 		}
 	}
+
 	return netip.Prefix{}, fmt.Errorf("%w: the machine uses parts of every /%d of %v: free one", ErrInvalid, blockBits, blockPools())
 }
 

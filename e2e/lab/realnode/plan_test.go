@@ -60,6 +60,7 @@ func TestNewPlan_AvoidsUsedCIDRs(t *testing.T) {
 	if second.Block.Overlaps(first.Block) {
 		t.Errorf("block %s overlaps the used %s", second.Block, first.Block)
 	}
+
 	elsewhere := mustPlan(t, testConfig(), blockPools()[0])
 	if !blockPools()[1].Contains(elsewhere.Block.Addr()) {
 		t.Errorf("block %s is not in %s", elsewhere.Block, blockPools()[1])
@@ -67,6 +68,7 @@ func TestNewPlan_AvoidsUsedCIDRs(t *testing.T) {
 	if _, err := NewPlan(testConfig(), blockPools()); !errors.Is(err, ErrInvalid) {
 		t.Errorf("with everything used: got %v", err)
 	}
+
 	own := testConfig()
 	own.Clusters[0].PodCIDR = first.Block
 	if p := mustPlan(t, own); p.Block.Overlaps(first.Block) {
@@ -97,6 +99,7 @@ func TestNewPlan_Unique(t *testing.T) {
 			ServiceCIDR: netip.MustParsePrefix(fmt.Sprintf("10.%d.0.0/16", 200+i)),
 		})
 	}
+
 	plan := mustPlan(t, cfg)
 	seen := map[any]bool{plan.RouterAddr: true}
 	once := func(values ...any) {
@@ -107,11 +110,13 @@ func TestNewPlan_Unique(t *testing.T) {
 			seen[v] = true
 		}
 	}
+
 	for _, c := range plan.Clusters {
 		once(c.APIServer, c.Gateway, c.Bridge, c.NodeCIDR)
 		if !plan.Transfer.Contains(c.APIServer) || c.NodeCIDR.Overlaps(plan.Transfer) || !plan.Block.Overlaps(c.NodeCIDR) {
 			t.Errorf("%s: API server %s and nodes %s do not fit in", c.Name, c.APIServer, c.NodeCIDR)
 		}
+
 		for _, n := range c.Nodes {
 			once(n.Addr, n.PodCIDR, n.Port, n.Name)
 			if !c.NodeCIDR.Contains(n.Addr) || !c.PodCIDR.Overlaps(n.PodCIDR) || len(n.Port) > 15 {
@@ -119,6 +124,7 @@ func TestNewPlan_Unique(t *testing.T) {
 			}
 		}
 	}
+
 	if len(plan.Uplink) > 15 {
 		t.Errorf("device name %s is too long", plan.Uplink)
 	}
@@ -163,6 +169,7 @@ func TestNewPlan_Invalid(t *testing.T) {
 		{"unknown network", func(c *Config) { c.Clusters[0].Network = "calico" }, `no network "calico"`},
 		{"same node name", func(c *Config) { c.Clusters[1].Nodes[0].Name = "east-real-1" }, "two nodes are named"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := testConfig()
@@ -182,6 +189,7 @@ func TestNodeFiles_Golden(t *testing.T) {
 	for _, p := range components(c, n) {
 		fmt.Fprintf(&commands, "%s, after %q: %s\n", p.Name, p.After, strings.Join(p.Args, " "))
 	}
+
 	nft := c
 	nft.KubeProxy = NFTables
 	golden.Compare(t, "node", map[string]string{
@@ -223,6 +231,7 @@ func TestParseHierarchies(t *testing.T) {
 		}},
 		{"none", "24 1 254:0 / / rw,relatime - ext4 /dev/vda rw\n", nil},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := parseHierarchies(strings.NewReader(tt.mounts), "g")

@@ -17,6 +17,7 @@ func cniConfig(c ClusterPlan, n NodePlan) string {
 	if c.Network == Flannel {
 		mtu = fmt.Sprintf("\n      \"mtu\": %d,", nodeMTU-vxlanOverhead)
 	}
+
 	switch {
 	case c.Network.usesPodCIDR() && !c.Policies: // bridged traffic between pods on a node would bypass NetworkPolicies
 		plugin = fmt.Sprintf(`"type": "bridge",%s
@@ -34,6 +35,7 @@ func cniConfig(c ClusterPlan, n NodePlan) string {
 		}
 		plugin = fmt.Sprintf(ptpPluginTemplate, mtu, "host-local", strings.Join(cidrs, ", "))
 	}
+
 	return fmt.Sprintf(`{
   "cniVersion": "1.0.0",
   "name": "pods",
@@ -83,14 +85,17 @@ func networkRules(c ClusterPlan, n NodePlan) string {
 	if c.Network == Flat {
 		connMarks = fmt.Sprintf(connMarkChain, nodeDevice, ingressMark)
 	}
+
 	masquerade := ""
 	if c.Network != Flannel {
 		masquerade = fmt.Sprintf(masqueradeChain, nodeDevice, nftSet(n.Pods), c.Pods)
 	}
+
 	untranslated := ""
 	if c.KubeProxy == NFTables {
 		untranslated = fmt.Sprintf(dropUntranslated, c.ServiceCIDR)
 	}
+
 	return fmt.Sprintf(`table ip lab
 delete table ip lab
 table ip lab {

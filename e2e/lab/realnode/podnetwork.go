@@ -66,6 +66,7 @@ func nodeCIDRs(clusters []Cluster, block netip.Prefix) ([]netip.Prefix, error) {
 			cidrs[i] = subnet(block, flatBits, free)
 		}
 	}
+
 	if len(clusters) >= free<<(subnetBits-flatBits) {
 		return nil, fmt.Errorf("%w: %d clusters are too many with network %s", ErrInvalid, len(clusters), Flat)
 	}
@@ -84,6 +85,7 @@ func (c *ClusterPlan) allocatePodCIDRs() error {
 	case Flat:
 		c.Pods = c.NodeCIDR
 	}
+
 	for j := range c.Nodes {
 		var err error
 		if c.Nodes[j].Pods, err = c.initialPodCIDRs(j); err != nil {
@@ -105,6 +107,7 @@ func (c *ClusterPlan) initialPodCIDRs(j int) ([]netip.Prefix, error) {
 	case Flat:
 		return c.podPrefixes(j)
 	}
+
 	return []netip.Prefix{podCIDR}, nil
 }
 
@@ -116,6 +119,7 @@ func (c *ClusterPlan) nextBlock(j int) (netip.Prefix, error) {
 	if len(c.Nodes) == 1 {
 		parent = subnet(c.PodCIDR, own.Bits(), 1<<(own.Bits()-c.PodCIDR.Bits())-1)
 	}
+
 	allocated := len(c.Nodes[j].Pods)
 	if parent.Bits() > podBlockBits || allocated >= 1<<(podBlockBits-parent.Bits()) {
 		return parent, fmt.Errorf("%w: cluster %s: pod CIDR %s has no further block for node %s, which has %d",
@@ -148,6 +152,7 @@ func (c *ClusterPlan) podPrefixes(j int) ([]netip.Prefix, error) {
 		return nil, fmt.Errorf("%w: cluster %s: %d nodes are too many with network %s: at most %d", ErrInvalid, c.Name,
 			len(c.Nodes), Flat, all)
 	}
+
 	var prefixes []netip.Prefix
 	for i := range perNode {
 		prefixes = append(prefixes, subnet(c.NodeCIDR, prefixBits, firstPodPrefix+i*len(c.Nodes)+j))

@@ -45,6 +45,7 @@ func TestNewPlan_Networks(t *testing.T) {
 			}
 		}
 	}
+
 	files := map[string]string{"plan": text}
 	for _, c := range plan.Clusters[1:] {
 		files[c.Name+"/pods.conflist"] = cniConfig(c, c.Nodes[1])
@@ -69,10 +70,12 @@ func TestNodeCIDRs(t *testing.T) {
 	for i := range 10 {
 		clusters[2*i].Network = Flat
 	}
+
 	ranges, err := nodeCIDRs(clusters, netip.MustParsePrefix("198.18.0.0/20"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, r := range ranges {
 		if overlapsAny(r, ranges[i+1:]) || r.Overlaps(netip.MustParsePrefix("198.18.0.0/26")) {
 			t.Errorf("CIDR %s is allocated twice in %v", r, ranges)
@@ -102,6 +105,7 @@ func TestNextBlock(t *testing.T) {
 					c.Nodes[0].Pods = append(c.Nodes[0].Pods, block)
 				}
 			}
+
 			want := strings.Fields(row.blocks)
 			got := strings.Fields(strings.NewReplacer("{", "", "}", "", ",", "").Replace(nftSet(c.Nodes[0].Pods)))
 			if !slices.Equal(got, want) || !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "no further block") {

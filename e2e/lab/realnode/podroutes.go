@@ -44,11 +44,13 @@ func addPolicyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
 	if err != nil {
 		return fmt.Errorf("find device %s: %w", nodeDevice, err)
 	}
+
 	all := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	defaultRoute := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: prefixToIPNet(all), Gw: c.Gateway.AsSlice(), Table: podTable}
 	if err := h.RouteReplace(defaultRoute); err != nil {
 		return fmt.Errorf("route packets of pods via %s: %w", c.Gateway, err)
 	}
+
 	rule := func(priority, table int) *netlink.Rule {
 		r := netlink.NewRule()
 		r.Priority = priority
@@ -56,10 +58,12 @@ func addPolicyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
 		r.Family = netlink.FAMILY_V4
 		return r
 	}
+
 	mark := rule(markPriority, unix.RT_TABLE_MAIN)
 	mask := uint32(ingressMark)
 	mark.Mark = ingressMark
 	mark.Mask = &mask
+
 	rules := []*netlink.Rule{mark}
 	for _, pods := range n.Pods {
 		to := rule(toPodPriority, unix.RT_TABLE_MAIN)
@@ -68,6 +72,7 @@ func addPolicyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
 		from.Src = prefixToIPNet(pods)
 		rules = append(rules, to, from)
 	}
+
 	for _, r := range rules {
 		if err := h.RuleAdd(r); err != nil {
 			return fmt.Errorf("add rule %s: %w", r, err)
@@ -106,14 +111,17 @@ func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block 
 		return none, err
 	}
 	defer unlock()
+
 	current, err := readState(dir)
 	if err != nil {
 		return none, err
 	}
+
 	i, j, err := current.Plan.findNode(node)
 	if err != nil {
 		return none, err
 	}
+
 	c := current.Plan.Clusters[i]
 	if c.Network != Blocks {
 		return none, fmt.Errorf("%w: cluster %s has network %s: its nodes have blocks only with %s", ErrInvalid, c.Name, c.Network, Blocks)
@@ -121,10 +129,12 @@ func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block 
 	if _, err := ns.PID(node); err != nil {
 		return none, err
 	}
+
 	block, err := c.nextBlock(j)
 	if err != nil {
 		return none, err
 	}
+
 	c.Nodes[j].Pods = append(c.Nodes[j].Pods, block)
 	if err := current.write(); err != nil { // for nodes that boot later
 		return none, err
@@ -135,6 +145,7 @@ func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block 
 	if err := announce(block); err != nil {
 		return none, err
 	}
+
 	return block, ns.useBlock(ctx, c, c.Nodes[j], block)
 }
 
@@ -148,16 +159,19 @@ func (ns *Nodes) routeBlock(c ClusterPlan, owner NodePlan, block netip.Prefix) e
 		if err != nil {
 			return err
 		}
+
 		h, err := netlinkHandleForPID(pid)
 		if err != nil {
 			return err
 		}
+
 		err = routePods(h, nodeAttachment{cluster: c, node: n}, owner, block)
 		h.Close()
 		if err != nil {
 			return fmt.Errorf("node %s: %w", n.Name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -166,6 +180,7 @@ func (ns *Nodes) useBlock(ctx context.Context, c ClusterPlan, n NodePlan, block 
 	if err := writeFiles(ns.Dir(n.Name), map[string]string{"network.nft": networkRules(c, n)}); err != nil {
 		return err
 	}
+
 	load, err := ns.Command(ctx, n.Name, "nft", "-f", nodePath("network.nft"))
 	if err != nil {
 		return err
@@ -176,5 +191,6 @@ func (ns *Nodes) useBlock(ctx context.Context, c ClusterPlan, n NodePlan, block 
 	if err := replaceFile(filepath.Join(ns.Dir(n.Name), blockFile), []byte(block.String())); err != nil {
 		return fmt.Errorf("let node %s use block %s: %w", n.Name, block, err)
 	}
+
 	return nil
 }

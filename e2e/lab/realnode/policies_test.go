@@ -26,15 +26,18 @@ func (c *testLab) policies() {
 	guest := c.pods[name][0]
 	far := c.pods[name][1]
 	near := c.startPod(name, guest.Spec.NodeName, "near")
+
 	patch := []byte(`{"metadata":{"labels":{"guest":"yes"}}}`)
 	if _, err := c.kube[name].CoreV1().Pods("default").Patch(c.Context(), guest.Name, types.StrategicMergePatchType,
 		patch, metav1.PatchOptions{}); err != nil {
 		c.Fatal(err)
 	}
+
 	policies := c.kube[name].NetworkingV1().NetworkPolicies("default")
 	if _, err := policies.Create(c.Context(), guestsOnlyPolicy(), metav1.CreateOptions{}); err != nil {
 		c.Fatal(err)
 	}
+
 	c.waitForReachability(true, podPair{guest, near}, podPair{guest, far})
 	c.waitForReachability(false, podPair{near, guest}, podPair{far, guest})
 	if err := policies.Delete(c.Context(), guestsOnlyPolicy().Name, metav1.DeleteOptions{}); err != nil {
@@ -62,6 +65,7 @@ func (c *testLab) waitForReachability(want bool, pairs ...podPair) {
 				return nil
 			})
 		}
+
 		return g.Wait()
 	})
 }

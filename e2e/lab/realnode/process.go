@@ -31,6 +31,7 @@ func listNodeProcesses(dir string) ([]process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}
+
 	var found []process
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
@@ -42,6 +43,7 @@ func listNodeProcesses(dir string) ([]process, error) {
 			found = append(found, process{pid: pid, dir: node, init: isInit(pid)})
 		}
 	}
+
 	return found, nil
 }
 
@@ -80,10 +82,12 @@ func findInitPID(dir string) (int, error) {
 			return pid, nil
 		}
 	}
+
 	all, err := listNodeProcesses(dir)
 	if err != nil {
 		return 0, err
 	}
+
 	for _, p := range all {
 		if p.init && p.dir == dir {
 			return p.pid, nil
@@ -102,11 +106,13 @@ func killNodeProcesses(ctx context.Context, dir string) error {
 		if len(all) == 0 {
 			return nil
 		}
+
 		for _, p := range all {
 			if err := syscall.Kill(p.pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
 				return fmt.Errorf("kill process %d: %w", p.pid, err)
 			}
 		}
+
 		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return fmt.Errorf("wait for %d processes of %s to exit: %w", len(all), dir, err)
 		}

@@ -88,6 +88,7 @@ func (t Tools) resolvePrograms(ctx context.Context) (programs, error) {
 			return err
 		})
 	}
+
 	g.Go(func() (err error) {
 		p.helperDir, err = t.buildHelpers(gctx)
 		return err
@@ -95,9 +96,11 @@ func (t Tools) resolvePrograms(ctx context.Context) (programs, error) {
 	if err := g.Wait(); err != nil {
 		return p, err
 	}
+
 	for i, name := range names {
 		p.external[name] = paths[i]
 	}
+
 	var err error
 	p.dir, err = t.assembleProgramDir(ctx, p)
 	return p, err
@@ -115,14 +118,17 @@ func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, erro
 		p.external["runc"] = crun
 		runcWrapper = crunWrapper
 	}
+
 	key, err := fingerprint(p.external, append(Binaries(), t.ExtraBinaries...)...)
 	if err != nil {
 		return "", err
 	}
+
 	noseccompDigest, err := digest(filepath.Join(p.helperDir, "noseccomp"))
 	if err != nil {
 		return "", fmt.Errorf("collect programs: %w", err)
 	}
+
 	helperHash := sha256.Sum256([]byte(noseccompDigest + runcWrapper + fmt.Sprint(nodeScripts())))
 	dir := filepath.Join(t.Cache, "programs-"+key+hex.EncodeToString(helperHash[:4]))
 	unlock, err := lockFile(dir + ".lock")
@@ -130,18 +136,23 @@ func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, erro
 		return "", err
 	}
 	defer unlock()
+
 	if _, err := os.Stat(dir); err == nil {
 		return dir, nil
 	}
+
 	work := dir + ".new"
 	defer os.RemoveAll(work)
+
 	files := map[string]string{}
 	for _, name := range append(nodeBinaries(), t.ExtraBinaries...) {
 		files[filepath.Join("bin", name)] = p.external[name]
 	}
+
 	for _, name := range cniPlugins() {
 		files[filepath.Join("cni", name)] = p.external[name]
 	}
+
 	if version, err := exec.CommandContext(ctx, p.external["runc"], "--version").Output(); err != nil {
 		return "", fmt.Errorf("get runc version: %w", err)
 	} else if !bytes.Contains(version, []byte("libseccomp")) {
@@ -149,6 +160,7 @@ func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, erro
 		files["bin/noseccomp"] = filepath.Join(p.helperDir, "noseccomp")
 		delete(files, "bin/runc")
 	}
+
 	for name, from := range files {
 		to := filepath.Join(work, name)
 		if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
@@ -158,6 +170,7 @@ func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, erro
 			return "", fmt.Errorf("collect programs: %w", err)
 		}
 	}
+
 	scripts := nodeScripts()
 	if files["bin/runc"] == "" {
 		scripts["bin/runc"] = runcWrapper
@@ -168,6 +181,7 @@ func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, erro
 	if err := os.Rename(work, dir); err != nil {
 		return "", fmt.Errorf("collect programs: %w", err)
 	}
+
 	return dir, nil
 }
 
@@ -241,11 +255,13 @@ func (t Tools) buildHelpers(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	dir := t.helperDir(source)
 	packages := []string{"nodeinit", "noseccomp", "images/app", "images/pause"}
 	if t.Storage {
 		packages = append(packages, CSIDriver)
 	}
+
 	// BuildHelpers may have used a different cache
 	if _, err := os.Stat(filepath.Join(dir, filepath.Base(packages[len(packages)-1]))); t.HelpersBuilt && err == nil {
 		return dir, nil
@@ -253,15 +269,18 @@ func (t Tools) buildHelpers(ctx context.Context) (string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", fmt.Errorf("create directory for programs: %w", err)
 	}
+
 	unlock, err := lockFile(dir + ".lock")
 	if err != nil {
 		return "", err
 	}
 	defer unlock()
+
 	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", dir+"/")
 	for _, pkg := range packages {
 		cmd.Args = append(cmd.Args, helperImportPrefix+pkg)
 	}
+
 	cmd.Dir = source
 	cmd.Env = gobuild.Env(false)
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -295,6 +314,7 @@ func lockOpen(f *os.File) (unlock func(), err error) {
 		f.Close()
 		return nil, fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
+
 	return func() { f.Close() }, nil
 }
 

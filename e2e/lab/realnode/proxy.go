@@ -48,5 +48,6 @@ func (ns *Nodes) waitForProxies(ctx context.Context, c ClusterPlan) error {
 			return fmt.Errorf("wait for kube-proxy in mode %s: %w", c.KubeProxy, err)
 		}
 	}
+
 	return nil
 }

@@ -69,20 +69,24 @@ func Reserve(ctx context.Context, cfg Config, tools Tools) (Plan, error) {
 	if err := checkDiskSpace(cfg.Dir, minFreeDisk); err != nil {
 		return Plan{}, err
 	}
+
 	helperDir, err := tools.buildHelpers(ctx)
 	if err != nil {
 		return Plan{}, err
 	}
+
 	nodeInit := programs{helperDir: helperDir}.nodeInit()
 	unlock, err := lockNetwork()
 	if err != nil {
 		return Plan{}, err
 	}
 	defer unlock()
+
 	used, err := usedCIDRs()
 	if err != nil {
 		return Plan{}, err
 	}
+
 	plan, err := NewPlan(cfg, used)
 	if err != nil {
 		return Plan{}, err
@@ -96,6 +100,7 @@ func Reserve(ctx context.Context, cfg Config, tools Tools) (Plan, error) {
 	if err := startRouter(ctx, cfg, plan, nodeInit); err != nil {
 		return plan, err
 	}
+
 	return plan, raiseLimits() // after creating the uplink, which stops other labs from restoring the limits
 }
 
@@ -107,6 +112,7 @@ func startRouter(ctx context.Context, cfg Config, plan Plan, nodeInit string) er
 		return err
 	}
 	defer router.in.Close()
+
 	if err := connectRouter(plan, router.pid); err != nil {
 		return err
 	}
@@ -119,18 +125,22 @@ func Start(ctx context.Context, cfg Config, plan Plan, tools Tools, planes []Con
 	if len(planes) != len(cfg.Clusters) {
 		return nil, fmt.Errorf("%w: %d control planes for %d clusters", ErrInvalid, len(planes), len(cfg.Clusters))
 	}
+
 	p, err := tools.resolvePrograms(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	snapshotter, err := snapshotterFor(tools.Cache, cfg.Dir)
 	if err != nil {
 		return nil, err
 	}
+
 	store, err := tools.prepareStore(ctx, p, snapshotter)
 	if err != nil {
 		return nil, err
 	}
+
 	s := &startup{cfg: cfg, plan: plan, programs: p, store: store, snapshotter: snapshotter, progress: tools.Progress}
 	if s.progress == nil {
 		s.progress = func(string, ...any) {}
@@ -144,12 +154,14 @@ func Start(ctx context.Context, cfg Config, plan Plan, tools Tools, planes []Con
 	if s.nodes, err = Open(cfg.Dir); err != nil {
 		return nil, err
 	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range cfg.Clusters {
 		if len(cfg.Clusters[i].Nodes) > 0 {
 			g.Go(func() error { return s.startCluster(ctx, i, planes[i]) })
 		}
 	}
+
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
@@ -175,8 +187,10 @@ func (s *startup) startCluster(ctx context.Context, i int, plane ControlPlane) e
 	if err != nil {
 		return fmt.Errorf("reach cluster %s: %w", c.Name, err)
 	}
+
 	nodes := make([]*initHandle, len(c.Nodes))
 	defer closeAll(nodes)
+
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return createObjects(gctx, client, c, s.plan.Clusters[i]) })
 	for j := range c.Nodes {
@@ -185,23 +199,28 @@ func (s *startup) startCluster(ctx context.Context, i int, plane ControlPlane) e
 			return err
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		return fmt.Errorf("cluster %s: %w", c.Name, err)
 	}
+
 	for _, n := range nodes {
 		if err := n.send(nodespec.PhaseAPI); err != nil {
 			return fmt.Errorf("cluster %s: %w", c.Name, err)
 		}
 	}
+
 	s.progress("cluster %s: %d real nodes joining", c.Name, len(nodes))
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
+
 	if err := waitReady(ctx, client, s.plan.Clusters[i], s.checkAlive); err != nil {
 		return fmt.Errorf("cluster %s: %w\n%s", c.Name, err, s.kubeletLogTails(i))
 	}
 	if err := s.nodes.waitForProxies(ctx, s.plan.Clusters[i]); err != nil {
 		return fmt.Errorf("cluster %s: %w", c.Name, err)
 	}
+
 	s.progress("cluster %s: %d real nodes ready, DNS answers", c.Name, len(nodes))
 	return nil
 }
@@ -245,6 +264,7 @@ func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (
 	if err != nil {
 		return nil, err
 	}
+
 	files["containerd.toml"] = containerdConfig(s.snapshotter, c.Policies)
 	if err := writeFiles(dir, files); err != nil {
 		return nil, err
@@ -252,10 +272,12 @@ func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (
 	if err := cloneStore(s.store, filepath.Join(dir, "containerd")); err != nil {
 		return nil, err
 	}
+
 	groups, err := cgroupHierarchies(filepath.Join(cgroupName(s.cfg.Lab, s.cfg.Dir), n.Name))
 	if err != nil {
 		return nil, err
 	}
+
 	spec := nodespec.Spec{
 		Lab: s.cfg.Lab, Role: nodespec.Node, Hostname: n.Name, Dir: dir,
 		Mounts: s.programs.mounts(),
@@ -268,6 +290,7 @@ func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (
 		Rules:           nodePath("network.nft"),
 		DeviceSysctls:   deviceSysctls(c.Network),
 	}
+
 	if c.Storage {
 		volumes := VolumesDir(s.cfg.Dir, c.Name)
 		if err := os.MkdirAll(volumes, 0o700); err != nil {
@@ -276,6 +299,7 @@ func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (
 		spec.Mounts[helpersInNode] = s.programs.helperDir
 		spec.Mounts[volumesInNode] = volumes
 	}
+
 	return boot(ctx, s.programs.nodeInit(), spec, nodeAttachment{cluster: c, node: n, router: s.router})
 }
 
@@ -291,6 +315,7 @@ func boot(ctx context.Context, nodeInit string, spec nodespec.Spec, attachment n
 	if err := createCgroups(spec.Cgroups); err != nil {
 		return nil, err
 	}
+
 	node, err := launchPhased(ctx, nodeInit, spec)
 	if err != nil {
 		return nil, err
@@ -303,6 +328,7 @@ func boot(ctx context.Context, nodeInit string, spec nodespec.Spec, attachment n
 		node.in.Close()
 		return nil, err
 	}
+
 	return node, nil
 }
 
@@ -319,6 +345,7 @@ func nodeFiles(c ClusterPlan, n NodePlan, want Node, plane ControlPlane) (map[st
 	if err != nil {
 		return nil, err
 	}
+
 	maxPods := cmp.Or(want.MaxPods, c.maxPods(n))
 	files := map[string]string{
 		"kubelet.yaml":        kubeletConfig(c, n, maxPods),
@@ -329,21 +356,25 @@ func nodeFiles(c ClusterPlan, n NodePlan, want Node, plane ControlPlane) (map[st
 		"proxy.kubeconfig":    nodeKubeconfig(server, "proxy"),
 		"pki/ca.crt":          string(plane.CA()),
 	}
+
 	certificates := []certificate{
 		{"kubelet", "system:node:" + n.Name, []string{"system:nodes"}, nil},
 		{"proxy", "system:kube-proxy", nil, nil},
 		{"serving", "system:node:" + n.Name, []string{"system:nodes"}, []string{n.Name, n.Addr.String()}},
 	}
+
 	switch c.Network {
 	case Blocks:
 		files[blockFile] = n.Pods[0].String()
 	case Flannel:
 		files["flannel.json"] = flannelConfig(c)
 	}
+
 	for _, program := range Programs(c.Network, c.Policies) {
 		files[program+".kubeconfig"] = nodeKubeconfig(server, program)
 		certificates = append(certificates, certificate{program, program, []string{"system:masters"}, nil})
 	}
+
 	for _, want := range certificates {
 		cert, key, err := plane.Issue(want.name, want.groups, want.hosts)
 		if err != nil {
@@ -352,6 +383,7 @@ func nodeFiles(c ClusterPlan, n NodePlan, want Node, plane ControlPlane) (map[st
 		files["pki/"+want.file+".crt"] = string(cert)
 		files["pki/"+want.file+".key"] = string(key)
 	}
+
 	return files, nil
 }
 
@@ -397,6 +429,7 @@ func readState(dir string) (s state, err error) {
 	if err := json.Unmarshal(data, &s); err != nil {
 		return s, fmt.Errorf("open real nodes: parse %s: %w", stateFile, err)
 	}
+
 	return s, nil
 }
 

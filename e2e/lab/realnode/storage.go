@@ -54,6 +54,7 @@ func waitForLoopDevices(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, path := range images {
 		image, err := os.Open(path)
 		if err != nil {
@@ -65,5 +66,6 @@ func waitForLoopDevices(ctx context.Context, dir string) error {
 			return fmt.Errorf("wait for the loop device of %s to be released: %w", path, err)
 		}
 	}
+
 	return nil
 }

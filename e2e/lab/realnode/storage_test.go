@@ -47,12 +47,14 @@ func TestStorage(t *testing.T) {
 	if missing := realnode.StoragePreflight(); len(missing) > 0 {
 		t.Skip(strings.Join(missing, "; "))
 	}
+
 	l, err := lab.Up(t.Context(), lab.Options{Progress: logWriter{t},
 		Clusters: []lab.ClusterOptions{{Name: "east", Real: 2, Storage: true}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { downWithMountedVolumes(t, l) })
+
 	client := kubernetes.NewForConfigOrDie(l.Cluster("east").Config())
 	tests := map[string]func(storageTest){
 		"FillExpandAndMove": storageTest.fillExpandAndMove,
@@ -62,9 +64,11 @@ func TestStorage(t *testing.T) {
 		"OneNodeAtATime":    storageTest.oneNodeAtATime,
 		"ReadWriteMany":     storageTest.readWriteMany,
 	}
+
 	if framework.IsLong() { // TestPostgreSQL in e2e/transfers also runs this image
 		tests["DatabaseImage"] = storageTest.databaseImage
 	}
+
 	for name, run := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -80,12 +84,14 @@ func downWithMountedVolumes(t *testing.T, l *lab.Lab) {
 	if err != nil {
 		t.Error(err)
 	}
+
 	loopDevices := func() (devices []string) {
 		for _, v := range volumes {
 			devices = append(devices, loopDevicesOf(v.Name())...)
 		}
 		return devices
 	}
+
 	t.Logf("loop devices before Down: %v", loopDevices())
 	if err := l.Down(context.WithoutCancel(t.Context())); err != nil {
 		t.Error(err)
@@ -117,6 +123,7 @@ func (s storageTest) fillExpandAndMove() {
 	if _, err := s.write(first, "large", 40*mebibyte); !errors.Is(err, syscall.ENOSPC) {
 		s.Fatalf("write 40Mi to a volume of 32Mi: got %v, want ENOSPC", err)
 	}
+
 	s.expand("moved", "96Mi")
 	s.deletePod(first)
 	second := s.runPod("second", "moved", node2)
@@ -178,6 +185,7 @@ func (s storageTest) twoPVsOneDisk() {
 	if !slices.Contains(pv.Finalizers, "external-attacher/disks-lab-spillway-dev") {
 		s.Errorf("the attached PV has the finalizers %v", pv.Finalizers)
 	}
+
 	alias := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "alias"}, Spec: pv.Spec}
 	alias.Spec.ClaimRef = &corev1.ObjectReference{Namespace: "default", Name: "alias"}
 	_, err := s.client.CoreV1().PersistentVolumes().Create(s.Context(), alias, metav1.CreateOptions{})
@@ -185,6 +193,7 @@ func (s storageTest) twoPVsOneDisk() {
 	pvc := newPVC("alias", lab.ClassDisk, "32Mi")
 	pvc.Spec.VolumeName = alias.Name
 	s.createPVC(pvc)
+
 	pod := s.runPod("alias", "alias", node2)
 	s.expectOutput("east", pod, []string{s.mustWrite(original, "data", mebibyte)}, "sum", "/data/data")
 	if got := slices.Concat(s.attachments(pv.Name), s.attachments(alias.Name)); len(got) != 1 {
@@ -197,6 +206,7 @@ func (s storageTest) oneNodeAtATime() {
 	holder := s.runPod("holder", "exclusive", node1)
 	sum := s.mustWrite(holder, "data", mebibyte)
 	s.createPod("waiter", "exclusive", node2)
+
 	s.eventually(storageTimeout, func() error {
 		events, err := s.client.CoreV1().Events("default").List(s.Context(), metav1.ListOptions{
 			FieldSelector: "involvedObject.name=waiter,reason=FailedAttachVolume",
@@ -206,6 +216,7 @@ func (s storageTest) oneNodeAtATime() {
 		}
 		return err
 	})
+
 	s.deletePod(holder)
 	s.expectOutput("east", s.waitPods("east", "app=waiter", 1)[0], []string{sum}, "sum", "/data/data")
 }
@@ -215,8 +226,10 @@ func (s storageTest) databaseImage() {
 	if missing := realnode.DatabasePreflight(); len(missing) > 0 {
 		s.Skip(strings.Join(missing, "; "))
 	}
+
 	s.must(s.nodes.LoadDatabaseImage(s.Context()))
 	s.createPVC(newPVC("database", lab.ClassDisk, "256Mi"))
+
 	// The pod is Ready when the script has succeeded.
 	run := func(name, node, script string) corev1.Pod {
 		pod := newStoragePod(name, "database", node)
@@ -226,21 +239,25 @@ func (s storageTest) databaseImage() {
 		c.Env = []corev1.EnvVar{{Name: "PGHOST", Value: "127.0.0.1"}, {Name: "PGUSER", Value: "postgres"}}
 		c.StartupProbe = &corev1.Probe{PeriodSeconds: 1, TimeoutSeconds: 120, FailureThreshold: 180,
 			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"sh", "-ec", script}}}}
+
 		_, err := s.client.CoreV1().Pods("default").Create(s.Context(), pod, metav1.CreateOptions{})
 		s.must(err)
 		return s.waitPods("east", "app="+name, 1)[0]
 	}
+
 	s.deletePod(run("initdb", node1, "pgbench --initialize; pgbench --transactions 7; rsync --version"))
 	pod := run("restarted", node2, `[ "$(psql -Atc 'SELECT count(*) FROM pgbench_history')" = 7 ]`)
 	log, err := s.client.CoreV1().Pods("default").GetLogs(pod.Name, &corev1.PodLogOptions{}).DoRaw(s.Context())
 	if err != nil || !strings.Contains(string(log), "Bad checksums:  0") {
 		s.Errorf("pg_checksums was not clean (%v):\n%s", err, log)
 	}
+
 	proc, err := s.nodes.ProcDir(&pod)
 	s.must(err)
 	_, err = os.Stat(filepath.Join(proc, "root/data/postgres/PG_VERSION"))
 	s.must(err)
 	s.must(s.nodes.KillContainer(s.Context(), &pod))
+
 	s.eventually(storageTimeout, func() error {
 		now, err := s.client.CoreV1().Pods("default").Get(s.Context(), pod.Name, metav1.GetOptions{})
 		if err == nil && now.Status.ContainerStatuses[0].RestartCount == 0 {
@@ -256,10 +273,12 @@ func (s storageTest) readWriteMany() {
 		pvc.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
 		s.createPVC(pvc)
 	}
+
 	s.createPod("refused", "refused", node1)
 	if pv := s.pv("shared"); pv.Spec.NodeAffinity != nil { // it binds without a pod
 		s.Errorf("the shared PV has the node affinity %v", pv.Spec.NodeAffinity)
 	}
+
 	writer := s.runPod("writer", "shared", node1)
 	reader := s.runPod("reader", "shared", node2)
 	s.expectOutput("east", reader, []string{s.mustWrite(writer, "data", mebibyte)}, "sum", "/data/data")
@@ -324,6 +343,7 @@ func (s storageTest) expand(pvcName, size string) {
 	_, err := s.client.CoreV1().PersistentVolumeClaims("default").Patch(s.Context(), pvcName, types.MergePatchType,
 		patch, metav1.PatchOptions{})
 	s.must(err)
+
 	s.eventually(storageTimeout, func() error {
 		if got := s.pv(pvcName).Spec.Capacity.Storage().String(); got != size {
 			return fmt.Errorf("the PV of %s has %s, want %s", pvcName, got, size)

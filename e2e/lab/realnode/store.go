@@ -31,23 +31,27 @@ func (t Tools) prepareStore(ctx context.Context, p programs, snapshotter string)
 	if err != nil {
 		return "", err
 	}
+
 	store := filepath.Join(t.Cache, "store-"+key)
 	unlock, err := lockFile(store + ".lock")
 	if err != nil {
 		return "", err
 	}
 	defer unlock()
+
 	if now := time.Now(); os.Chtimes(store, now, now) == nil {
 		return store, nil
 	}
 	if err := t.pruneStores(); err != nil {
 		return "", err
 	}
+
 	work := store + ".new"
 	if err := os.RemoveAll(work); err != nil {
 		return "", fmt.Errorf("remove unfinished image store: %w", err)
 	}
 	defer os.RemoveAll(work)
+
 	if err := importImages(ctx, p, work, snapshotter); err != nil {
 		return "", fmt.Errorf("create image store: %w", err)
 	}
@@ -65,6 +69,7 @@ func (t Tools) pruneStores() error {
 	if err != nil {
 		return fmt.Errorf("list image stores: %w", err)
 	}
+
 	for _, store := range stores {
 		info, err := os.Stat(store)
 		if err != nil || !info.IsDir() || time.Since(info.ModTime()) < storeTTL {
@@ -74,6 +79,7 @@ func (t Tools) pruneStores() error {
 			return fmt.Errorf("remove old image store: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -83,6 +89,7 @@ func storeKey(p programs, snapshotter string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	sum := sha256.New()
 	fmt.Fprintln(sum, snapshotter, binaries)
 	for _, im := range p.images() {
@@ -96,6 +103,7 @@ func storeKey(p programs, snapshotter string) (string, error) {
 		}
 		fmt.Fprintln(sum, content)
 	}
+
 	return fmt.Sprintf("%x", sum.Sum(nil)[:8]), nil
 }
 
@@ -108,10 +116,12 @@ func importImages(ctx context.Context, p programs, work, snapshotter string) err
 			{Name: Containerd, Args: []string{path.Join(nodespec.BinInNode, Containerd), "--config=" + nodePath("containerd.toml")}},
 		},
 	}
+
 	ctr := path.Join(nodespec.BinInNode, "ctr")
 	if err := os.MkdirAll(filepath.Join(work, "images"), 0o755); err != nil {
 		return err
 	}
+
 	for i, im := range p.images() {
 		name := fmt.Sprintf("images/%d.tar", i)
 		if err := im.packTo(filepath.Join(work, name)); err != nil {
@@ -121,10 +131,12 @@ func importImages(ctx context.Context, p programs, work, snapshotter string) err
 			ctr, "--address=" + criSocket, "-n", "k8s.io", "images", "import", "--local", "--snapshotter=" + snapshotter, nodePath(name),
 		})
 	}
+
 	files := map[string]string{"containerd.toml": containerdConfig(snapshotter, false)}
 	if err := writeFiles(work, files); err != nil {
 		return err
 	}
+
 	_, err := launch(ctx, p.nodeInit(), spec, nil)
 	return err
 }
@@ -171,6 +183,7 @@ func cloneStore(from, to string) error {
 	if err != nil {
 		return fmt.Errorf("copy image store: %w", err)
 	}
+
 	return nil
 }
 
@@ -183,6 +196,7 @@ func cloneEntry(from, to string, d fs.DirEntry, immutable bool) error {
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case d.IsDir():
 		if err := os.MkdirAll(to, 0o700); err != nil {
@@ -200,6 +214,7 @@ func cloneEntry(from, to string, d fs.DirEntry, immutable bool) error {
 	case immutable:
 		return linkFile(from, to, info.Mode())
 	}
+
 	return copyFile(from, to, info.Mode())
 }
 
@@ -218,11 +233,13 @@ func copyFile(from, to string, mode fs.FileMode) error {
 		return err
 	}
 	defer in.Close()
+
 	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
+
 	if _, err := io.Copy(out, in); err != nil {
 		return err
 	}

@@ -22,11 +22,13 @@ func (c *testLab) top() {
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	var pods, nodes []string
 	for _, p := range c.pods["east"] {
 		pods = append(pods, p.Name)
 		nodes = append(nodes, p.Spec.NodeName)
 	}
+
 	// A rate needs two scrapes, and the kubelet's metrics are up to 15s old.
 	var last error
 	err = wait.PollUntilContextTimeout(c.Context(), time.Second, 5*time.Minute, true, func(ctx context.Context) (bool, error) {
@@ -49,12 +51,14 @@ func (c *testLab) checkTopOutput(ctx context.Context, names []string, kubectl st
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
+
 	found := map[string]bool{}
 	for line := range strings.Lines(string(out)) {
 		if f := strings.Fields(line); len(f) >= 3 && strings.HasSuffix(f[1], "m") {
 			found[f[0]] = true
 		}
 	}
+
 	for _, name := range names {
 		if !found[name] {
 			return fmt.Errorf("%s is not shown:\n%s", name, out)

@@ -27,11 +27,13 @@ func install(f File, file, dir string) error {
 			staged[program] = filepath.Join(filepath.Dir(file), "program-"+program)
 		}
 	}
+
 	if f.isArchive() {
 		if err := unpack(f, file, staged); err != nil {
 			return fmt.Errorf("unpack %s: %w", f.name(), err)
 		}
 	}
+
 	for program, stagedPath := range staged {
 		if err := os.Chmod(stagedPath, 0o755); err != nil {
 			return err
@@ -40,6 +42,7 @@ func install(f File, file, dir string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -50,10 +53,12 @@ func unpack(f File, file string, dst map[string]string) error {
 		return err
 	}
 	defer in.Close()
+
 	zipped, err := gzip.NewReader(in)
 	if err != nil {
 		return err
 	}
+
 	archive := tar.NewReader(io.LimitReader(zipped, maxUnpackedBytes))
 	missing := maps.Clone(f.Programs)
 	for len(missing) > 0 {
@@ -64,6 +69,7 @@ func unpack(f File, file string, dst map[string]string) error {
 		if err != nil {
 			return err
 		}
+
 		for program, member := range missing {
 			if path.Clean(header.Name) != member {
 				continue
@@ -74,10 +80,12 @@ func unpack(f File, file string, dst map[string]string) error {
 			if err := writeAndSync(dst[program], archive); err != nil {
 				return err
 			}
+
 			delete(missing, program)
 			break
 		}
 	}
+
 	return nil
 }
 

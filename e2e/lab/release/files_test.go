@@ -28,6 +28,7 @@ func TestFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, f := range files {
 		got = append(got, f.Host+f.Path, "  "+f.Sums[strings.LastIndex(f.Sums, "/")+1:])
@@ -35,10 +36,12 @@ func TestFiles(t *testing.T) {
 			got = append(got, "  "+program+": "+f.Programs[program])
 		}
 	}
+
 	const (
 		k8s    = "https://dl.k8s.io/v1.36.3/bin/linux/arm64/"
 		github = "https://github.com/"
 	)
+
 	want := []string{
 		k8s + "kube-apiserver", "  kube-apiserver.sha256", "  kube-apiserver: ",
 		k8s + "kube-controller-manager", "  kube-controller-manager.sha256", "  kube-controller-manager: ",
@@ -58,6 +61,7 @@ func TestFiles(t *testing.T) {
 		github + "coredns/coredns/releases/download/v1.14.7/coredns_1.14.7_linux_arm64.tgz",
 		"  coredns_1.14.7_linux_arm64.tgz.sha256", "  coredns: coredns",
 	}
+
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}

@@ -26,6 +26,7 @@ func Pack(files []File, programs map[string]string, dir string) error {
 		if err := pack(f, programs, dst); err != nil {
 			return fmt.Errorf("pack %s: %w", f.name(), err)
 		}
+
 		sum, err := fileSHA256(dst)
 		if err != nil {
 			return fmt.Errorf("pack %s: %w", f.name(), err)
@@ -36,6 +37,7 @@ func Pack(files []File, programs map[string]string, dir string) error {
 			sums[f.Sums] += sum + "  " + f.name() + "\n"
 		}
 	}
+
 	for name, text := range sums {
 		if err := os.WriteFile(filepath.Join(dir, filepath.FromSlash(name)), []byte(text), 0o644); err != nil {
 			return err
@@ -49,15 +51,18 @@ func pack(f File, programs map[string]string, dst string) error {
 	if !f.isArchive() {
 		return os.Symlink(programs[names[0]], dst)
 	}
+
 	out, err := os.Create(dst)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
+
 	zipped, err := gzip.NewWriterLevel(out, gzip.NoCompression) // mirrors are local, so compression does not pay off
 	if err != nil {
 		return err
 	}
+
 	archive := tar.NewWriter(zipped)
 	for _, name := range names {
 		if err := addToArchive(archive, f.Programs[name], programs[name]); err != nil {
@@ -73,6 +78,7 @@ func addToArchive(archive *tar.Writer, member, program string) error {
 		return err
 	}
 	defer in.Close()
+
 	info, err := in.Stat()
 	if err != nil {
 		return err
@@ -81,6 +87,7 @@ func addToArchive(archive *tar.Writer, member, program string) error {
 		Typeflag: tar.TypeReg}); err != nil {
 		return err
 	}
+
 	_, err = io.Copy(archive, in)
 	return err
 }

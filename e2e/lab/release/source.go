@@ -55,16 +55,19 @@ func NewSource(mirror string, progress io.Writer) (*Source, error) {
 		stallTimeout: 30 * time.Second, initialBackoff: time.Second, progressInterval: 5 * time.Second,
 		progress: cmp.Or[io.Writer](progress, io.Discard),
 	}
+
 	if mirror == "" {
 		if testing.Testing() {
 			return nil, errors.New("tests must download release files from their own mirror")
 		}
 		return s, nil
 	}
+
 	u, err := url.Parse(strings.TrimRight(mirror, "/"))
 	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, fmt.Errorf("the mirror %q is not a URL such as https://mirror.example/kubernetes", mirror)
 	}
+
 	s.mirror = u
 	return s, nil
 }
@@ -99,11 +102,13 @@ func (s *Source) Fetch(ctx context.Context, f File, dir string) error {
 	if err != nil {
 		return fmt.Errorf("get the checksum of %s: %w", f.name(), err)
 	}
+
 	tmpDir, err := os.MkdirTemp(dir, TempDirPrefix)
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(tmpDir)
+
 	file := filepath.Join(tmpDir, "file")
 	got, err := s.download(ctx, f, file)
 	if err != nil {
@@ -125,6 +130,7 @@ func (s *Source) fetchChecksum(ctx context.Context, f File) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var text strings.Builder
 	err = s.retry(ctx, func() error {
 		text.Reset()
@@ -133,6 +139,7 @@ func (s *Source) fetchChecksum(ctx context.Context, f File) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	sum, ok := findSum(text.String(), f.name())
 	if !ok {
 		return "", fmt.Errorf("%w: %s has no SHA-256 of %s, which is required", ErrUnverified, u.Redacted(), f.name())
@@ -165,11 +172,13 @@ func (s *Source) download(ctx context.Context, f File, dst string) (string, erro
 	if err != nil {
 		return "", err
 	}
+
 	out, err := os.Create(dst)
 	if err != nil {
 		return "", err
 	}
 	defer out.Close()
+
 	s.logf("downloading %s", u.Redacted())
 	start := time.Now()
 	sum := sha256.New()
@@ -186,6 +195,7 @@ func (s *Source) download(ctx context.Context, f File, dst string) (string, erro
 	if err != nil {
 		return "", err
 	}
+
 	size, err := out.Seek(0, io.SeekCurrent)
 	s.logf("downloaded %s: %s in %.1f s", f.name(), formatMiB(size), time.Since(start).Seconds())
 	return hex.EncodeToString(sum.Sum(nil)), errors.Join(err, out.Sync(), out.Close())

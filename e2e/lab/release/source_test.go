@@ -89,6 +89,7 @@ func readFiles(t *testing.T, dir string) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all := map[string]string{}
 	for _, e := range entries {
 		content, err := os.ReadFile(filepath.Join(dir, e.Name()))
@@ -166,6 +167,7 @@ func TestFetch_Program(t *testing.T) {
 					h.handlers[strings.TrimRight(row.mirrorPath, "/")+path] = handler
 				}
 			}
+
 			err := h.source(row.mirrorPath).Fetch(t.Context(), f, dir)
 			if (err == nil) != (row.wantErr == "") || (err != nil && !strings.Contains(err.Error(), row.wantErr)) {
 				t.Errorf("got %v, want %q", err, row.wantErr)
@@ -194,6 +196,7 @@ func gz(t *testing.T, members ...[2]string) string {
 			h.Size = 0
 			m[1] = ""
 		}
+
 		if err := w.WriteHeader(h); err != nil {
 			t.Fatal(err)
 		}
@@ -201,6 +204,7 @@ func gz(t *testing.T, members ...[2]string) string {
 			t.Fatal(err)
 		}
 	}
+
 	if err := errors.Join(w.Close(), z.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -230,14 +234,17 @@ func TestFetch_Archive(t *testing.T) {
 			f := File{Path: "/c.tar.gz", Sums: "/sha256sums", Programs: inDir("bin", "ctr", "containerd")}
 			h.handlers[f.Path] = respondWith(row.archive)
 			h.handlers[f.Sums] = respondWith(sumOf("x") + "  others.tar.gz\n" + sumOf(row.archive) + "  c.tar.gz\n")
+
 			err := h.source("").Fetch(t.Context(), f, dir)
 			if (err == nil) != (row.wantErr == "") || (err != nil && !strings.Contains(err.Error(), row.wantErr)) {
 				t.Errorf("got %v, want %q", err, row.wantErr)
 			}
+
 			got := readFiles(t, dir)
 			if diff := cmp.Diff(row.want, got, cmpopts.EquateEmpty()); diff != "" {
 				t.Errorf("directory contents (-want +got):\n%s", diff)
 			}
+
 			for program := range got {
 				if info, err := os.Stat(filepath.Join(dir, program)); err != nil || info.Mode() != 0o755 {
 					t.Errorf("%s cannot be run: %v, %v", program, info.Mode(), err)
@@ -258,6 +265,7 @@ func TestFetch_SlowIsNotStalled(t *testing.T) {
 	dir := t.TempDir()
 	f := File{Path: "/kubelet", Sums: "/kubelet.sha256", Programs: map[string]string{"kubelet": ""}}
 	h.handlers[f.Sums] = respondWith(sumOf(content))
+
 	h.handlers[f.Path] = func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", fmt.Sprint(len(content)))
 		slow := time.NewTicker(50 * time.Millisecond)
@@ -268,12 +276,14 @@ func TestFetch_SlowIsNotStalled(t *testing.T) {
 			_ = http.NewResponseController(w).Flush()
 		}
 	}
+
 	if err := h.source("").Fetch(t.Context(), f, dir); err != nil {
 		t.Fatal(err)
 	}
 	if h.requests.Load() != 1 || readFiles(t, dir)["kubelet"] != content {
 		t.Errorf("%d requests, got %v", h.requests.Load(), readFiles(t, dir))
 	}
+
 	for _, want := range []string{"downloading " + h.URL + "/kubelet\n", "downloading kubelet: 50 % of 0.0 MiB\n",
 		"downloaded kubelet: 0.0 MiB in "} {
 		if !strings.Contains(h.output.String(), want) {
@@ -290,12 +300,14 @@ func TestFetch_Interrupted(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	interrupted := errors.New("interrupted")
 	h.handlers[f.Sums] = respondWith(sumOf("x"))
+
 	h.handlers[f.Path] = func(w http.ResponseWriter, r *http.Request) {
 		truncated(w, r)
 		_ = http.NewResponseController(w).Flush()
 		cancel(interrupted)
 		<-r.Context().Done()
 	}
+
 	s := h.source("")
 	s.stallTimeout = time.Hour
 	if err := s.Fetch(ctx, f, dir); !errors.Is(err, interrupted) {
@@ -325,10 +337,12 @@ func TestNewSource(t *testing.T) {
 			if err != nil {
 				return
 			}
+
 			files, err := Files([]byte(goMod), "amd64")
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for _, f := range files {
 				if address := s.URL(f); !strings.Contains(address, "mirror.example") || strings.Contains(address, "secret") {
 					t.Errorf("%s comes from %s", f.name(), address)
@@ -344,6 +358,7 @@ func TestPack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	programs := map[string]string{}
 	want := map[string]string{}
 	built := t.TempDir()
@@ -356,10 +371,12 @@ func TestPack(t *testing.T) {
 			}
 		}
 	}
+
 	packed := t.TempDir()
 	if err := Pack(files, programs, packed); err != nil {
 		t.Fatal(err)
 	}
+
 	h := newFakeHost(t)
 	dir := t.TempDir()
 	h.Config.Handler = http.FileServer(http.Dir(packed))
@@ -368,6 +385,7 @@ func TestPack(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	if diff := cmp.Diff(want, readFiles(t, dir)); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}

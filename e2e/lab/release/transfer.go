@@ -31,6 +31,7 @@ func (s *Source) retry(ctx context.Context, f func() error) error {
 		if attempt == maxAttempts {
 			return fmt.Errorf("%w (tried %d times)", err, maxAttempts)
 		}
+
 		s.logf("%v: trying again in %s", err, backoff)
 		select {
 		case <-ctx.Done():
@@ -52,20 +53,25 @@ type transfer struct {
 func (s *Source) get(ctx context.Context, t transfer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	stallTimer := time.AfterFunc(s.stallTimeout, func() { cancel(fmt.Errorf("no data received for %s", s.stallTimeout)) })
 	defer stallTimer.Stop()
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, t.from.String(), nil)
 	if err != nil {
 		return err
 	}
+
 	resp, err := s.client.Do(request)
 	if err != nil {
 		return classifyError(ctx, t.from, err)
 	}
 	defer resp.Body.Close()
+
 	if err := checkResponse(resp, t); err != nil {
 		return err
 	}
+
 	m := &countingReader{Reader: resp.Body, onRead: func() { stallTimer.Reset(s.stallTimeout) }}
 	if t.name != "" {
 		lastReport := time.Now()
@@ -77,6 +83,7 @@ func (s *Source) get(ctx context.Context, t transfer) error {
 			}
 		}
 	}
+
 	n, err := io.Copy(t.to, io.LimitReader(m, t.limit+1))
 	switch {
 	case m.err != nil:
@@ -86,6 +93,7 @@ func (s *Source) get(ctx context.Context, t transfer) error {
 	case n > t.limit:
 		return tooLargeError(t)
 	}
+
 	return nil
 }
 
@@ -115,10 +123,12 @@ func classifyError(ctx context.Context, from *url.URL, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
+
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) {
 		err = wrapped.Err // url.Error would repeat the URL
 	}
+
 	err = fmt.Errorf("get %s: %w", from.Redacted(), err)
 	var dns *net.DNSError
 	if (errors.As(err, &dns) && dns.IsNotFound) || errors.As(err, new(*tls.CertificateVerificationError)) {

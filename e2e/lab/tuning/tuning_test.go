@@ -14,6 +14,7 @@ import (
 func TestWithTimerSlack(t *testing.T) {
 	runtime.LockOSThread() // fork all children from the same thread
 	defer runtime.UnlockOSThread()
+
 	childSlack := func(wrap func(func() error) error) string {
 		var out strings.Builder
 		cmd := exec.CommandContext(t.Context(), "cat", "/proc/self/timerslack_ns")
@@ -23,12 +24,14 @@ func TestWithTimerSlack(t *testing.T) {
 		}
 		return strings.TrimSpace(out.String())
 	}
+
 	untuned := func(start func() error) error { return start() }
 	defaultSlack := childSlack(untuned)
 	t.Setenv(EnableEnv, "")
 	if got := childSlack(WithTimerSlack); got != defaultSlack || Env() != nil {
 		t.Errorf("tuning disabled: %s ns and %q, want %s ns and nothing", got, Env(), defaultSlack)
 	}
+
 	t.Setenv(EnableEnv, "1")
 	if got := childSlack(WithTimerSlack); got != "2000000" {
 		t.Errorf("tuning enabled: %s ns, want 2 ms", got)

@@ -46,6 +46,7 @@ func (b *Testbed) StartLoad(ctx context.Context, ledger *records.Ledger, namespa
 			}
 		}, recordInterval)
 	})
+
 	return func() {
 		cancel()
 		wg.Wait()
@@ -62,6 +63,7 @@ func (b *Testbed) loadPod(ctx context.Context, ledger *records.Ledger, pod Pod, 
 		},
 	}}
 	defer client.CloseIdleConnections()
+
 	url := fmt.Sprintf("http://%s:%d/%s/%s", pod.Status.PodIP, writerPort, namespace, name)
 	_ = wait.PollUntilContextCancel(ctx, recordInterval, true, func(ctx context.Context) (bool, error) {
 		if ledger.Append(ctx, client, url, pod.Cluster) == nil {

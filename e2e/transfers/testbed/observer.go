@@ -45,6 +45,7 @@ func observe(ctx context.Context, l *lab.Lab, cluster string, kube kubernetes.In
 	if err := os.MkdirAll(o.logDir(), 0o700); err != nil {
 		return nil, err
 	}
+
 	handler := cache.ResourceEventHandlerFuncs{AddFunc: o.record, UpdateFunc: func(_, obj any) { o.record(obj) }}
 	for _, informer := range []cache.SharedIndexInformer{
 		core.Pods().Informer(), core.Namespaces().Informer(), core.PersistentVolumes().Informer(),
@@ -53,6 +54,7 @@ func observe(ctx context.Context, l *lab.Lab, cluster string, kube kubernetes.In
 			return nil, err
 		}
 	}
+
 	stopped := make(chan struct{})
 	o.stop = sync.OnceFunc(func() {
 		close(stopped)
@@ -66,6 +68,7 @@ func observe(ctx context.Context, l *lab.Lab, cluster string, kube kubernetes.In
 func (o *observer) record(obj any) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	switch obj := obj.(type) {
 	case *corev1.Pod:
 		o.linkLogs(obj)
@@ -124,10 +127,12 @@ func (b *Testbed) Disks(cluster, namespace string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	o := b.observers[cluster]
 	owner := b.NamespaceIn(cluster, namespace)
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	var handles []string
 	for _, entry := range entries {
 		if owner != "" && o.disks[entry.Name()] == owner {

@@ -47,6 +47,7 @@ func (b *Testbed) RunningPods(namespace string) []Pod {
 		if name == "" {
 			continue
 		}
+
 		pods, _ := b.observers[cluster].pods.Pods(name).List(labels.Everything()) // a lister does not fail
 		for _, pod := range pods {
 			statuses := pod.Status.ContainerStatuses
@@ -55,6 +56,7 @@ func (b *Testbed) RunningPods(namespace string) []Pod {
 			}
 		}
 	}
+
 	return running
 }
 
@@ -69,6 +71,7 @@ func (b *Testbed) ReadyPod(cluster, namespace, name string) (Pod, error) {
 	if len(pods) != 1 {
 		return Pod{}, fmt.Errorf("%d pods of %s run", len(pods), name)
 	}
+
 	switch pod := pods[0]; {
 	case pod.Cluster != cluster:
 		return pod, fmt.Errorf("pod %s runs in %s", pod.Name, pod.Cluster)
@@ -94,6 +97,7 @@ func (b *Testbed) Exec(ctx context.Context, pod Pod, command ...string) (string,
 	if err != nil {
 		return "", err
 	}
+
 	var stdout, stderr bytes.Buffer
 	err = executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: &stdout, Stderr: &stderr})
 	if ctx.Err() != nil {

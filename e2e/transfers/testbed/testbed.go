@@ -67,6 +67,7 @@ func StartWith(ctx context.Context, o framework.Options) (*Testbed, error) {
 	o.Tunnel = true
 	o.Storage = true
 	o.Policies = true
+
 	b := &Testbed{observers: map[string]*observer{}}
 	var err error
 	if name := os.Getenv(LabEnv); name != "" {
@@ -80,6 +81,7 @@ func StartWith(ctx context.Context, o framework.Options) (*Testbed, error) {
 	if err := b.prepare(ctx); err != nil {
 		return nil, errors.Join(err, b.Down(context.WithoutCancel(ctx)))
 	}
+
 	return b, nil
 }
 
@@ -91,6 +93,7 @@ func (b *Testbed) prepare(ctx context.Context) (err error) {
 	if b.Migrations, err = peeringclient.NewMigrations(config); err != nil {
 		return err
 	}
+
 	for _, cluster := range []string{Home, Peer} {
 		o, err := observe(ctx, b.Lab, cluster, b.Kube(cluster))
 		if err != nil {
@@ -98,6 +101,7 @@ func (b *Testbed) prepare(ctx context.Context) (err error) {
 		}
 		b.observers[cluster] = o
 	}
+
 	if err := b.Lab.RealNodes().LoadDatabaseImage(ctx); err != nil {
 		return err
 	}

@@ -45,10 +45,12 @@ func New(config *rest.Config, kube kubernetes.Interface, log *zap.Logger) (*Cont
 	if err != nil {
 		return nil, fmt.Errorf("create dynamic client: %w", err)
 	}
+
 	peerings, err := peeringclient.New(config)
 	if err != nil {
 		return nil, err
 	}
+
 	return &Controller{
 		client: client, log: log, peerings: informer.ListWatch(peerings, peerings, nil),
 		nodes: informer.ListWatch(kube, kube.CoreV1().Nodes(), func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelPeer }),
@@ -71,8 +73,10 @@ func (c *Controller) Run(ctx context.Context) {
 			loop.Trigger(changed)
 		},
 	})
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { crds.Run(ctx) })
 	running := ""
 	stop := func() {}
@@ -83,6 +87,7 @@ func (c *Controller) Run(ctx context.Context) {
 			return
 		case <-changed:
 		}
+
 		crd, _ := crds.Get("", crdName)
 		if version := servedVersion(crd); version != running {
 			stop()
@@ -97,6 +102,7 @@ func (c *Controller) start(ctx context.Context, version string) (stop func()) {
 	if version == "" {
 		return func() {}
 	}
+
 	c.log.Info("publishing peers as ClusterProfiles", zap.String("version", version))
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -112,6 +118,7 @@ func servedVersion(crd *unstructured.Unstructured) string {
 	if crd == nil || crd.GetDeletionTimestamp() != nil {
 		return ""
 	}
+
 	conditions, _, _ := unstructured.NestedSlice(crd.Object, "status", "conditions")
 	if !slices.ContainsFunc(conditions, func(item any) bool {
 		condition, _ := item.(map[string]any)
@@ -119,6 +126,7 @@ func servedVersion(crd *unstructured.Unstructured) string {
 	}) {
 		return ""
 	}
+
 	versions, _, _ := unstructured.NestedSlice(crd.Object, "spec", "versions")
 	for _, name := range []string{"v1alpha2", "v1alpha1"} { // a CRD that has both warns about each request for v1alpha1
 		if slices.ContainsFunc(versions, func(item any) bool {
@@ -128,5 +136,6 @@ func servedVersion(crd *unstructured.Unstructured) string {
 			return name
 		}
 	}
+
 	return ""
 }

@@ -18,6 +18,7 @@ func TestServedVersion(t *testing.T) {
 			"status": map[string]any{"conditions": []any{map[string]any{"type": "Established", "status": established}}},
 		}}
 	}
+
 	deleted := crd("True", map[string]bool{"v1alpha1": true})
 	deleted.SetDeletionTimestamp(new(metav1.Now()))
 	for name, row := range map[string]struct {

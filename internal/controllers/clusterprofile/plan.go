@@ -66,9 +66,11 @@ func plan(in input) (action, *unstructured.Unstructured, error) {
 	case !published:
 		return actionDelete, in.profile, nil
 	}
+
 	if want := withMetadata(in.profile, in.peering); !equality.Semantic.DeepEqual(want, in.profile) {
 		return actionUpdate, want, nil
 	}
+
 	want, err := withStatus(in)
 	if err != nil || want == nil {
 		return actionNone, nil, err
@@ -108,6 +110,7 @@ func withMetadata(profile *unstructured.Unstructured, p *v1alpha1.Peering) *unst
 	if labels == nil {
 		labels = map[string]string{}
 	}
+
 	labels[labelClusterManager] = managerName
 	out.SetLabels(labels)
 	out.SetOwnerReferences([]metav1.OwnerReference{{
@@ -139,11 +142,13 @@ func withStatus(in input) (*unstructured.Unstructured, error) {
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(fields, &have); err != nil {
 		return nil, fmt.Errorf("read status of ClusterProfile %s: %w", in.profile.GetName(), err)
 	}
+
 	want := status{Conditions: slices.Clone(have.Conditions), Properties: slices.Clone(have.Properties), Version: have.Version}
 	for _, condition := range conditions(in.peering) {
 		condition.ObservedGeneration = in.profile.GetGeneration()
 		meta.SetStatusCondition(&want.Conditions, condition)
 	}
+
 	want.setProperty(propertyClusterID, in.peering.Spec.ClusterID)
 	want.setProperty(corev1.LabelTopologyRegion, commonValue(in.nodes, func(n *corev1.Node) string { return n.Labels[corev1.LabelTopologyRegion] }))
 	if version := commonValue(in.nodes, func(n *corev1.Node) string { return n.Annotations[v1alpha1.AnnotationPeerVersion] }); version != "" {
@@ -152,15 +157,18 @@ func withStatus(in input) (*unstructured.Unstructured, error) {
 	if equality.Semantic.DeepEqual(have, want) {
 		return nil, nil
 	}
+
 	written, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&want)
 	if err != nil {
 		return nil, fmt.Errorf("convert status of ClusterProfile %s: %w", in.profile.GetName(), err)
 	}
+
 	for name, value := range fields {
 		if _, ok := written[name]; !ok {
 			written[name] = value
 		}
 	}
+
 	out := in.profile.DeepCopy()
 	out.Object["status"] = written
 	return out, nil
@@ -196,6 +204,7 @@ func conditions(p *v1alpha1.Peering) []metav1.Condition {
 		joined.Status = c.Status
 		joined.Reason = c.Reason
 	}
+
 	healthy := metav1.Condition{Type: conditionControlPlaneHealthy, Status: metav1.ConditionUnknown, Reason: joined.Reason, Message: details}
 	node := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionNodeReady)
 	switch {
@@ -208,6 +217,7 @@ func conditions(p *v1alpha1.Peering) []metav1.Condition {
 		healthy.Reason = reasonReachable
 		healthy.Message = "the API server responds"
 	}
+
 	if joined.Status == metav1.ConditionTrue {
 		joined.Message = "the peer accepts this cluster's credential"
 	}

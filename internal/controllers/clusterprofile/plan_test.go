@@ -33,6 +33,7 @@ func converge(t *testing.T, in *input) (actions []action) {
 		if diff := cmp.Diff(before, in.profile); diff != "" {
 			t.Fatalf("plan modified its input:\n%s", diff)
 		}
+
 		switch next {
 		case actionNone:
 			return actions
@@ -41,9 +42,11 @@ func converge(t *testing.T, in *input) (actions []action) {
 		case actionDelete:
 			profile = nil
 		}
+
 		actions = append(actions, next)
 		in.profile = profile
 	}
+
 	t.Fatalf("the writes do not end: %v", actions)
 	return nil
 }
@@ -117,11 +120,13 @@ func TestPlan_KeepsStatusOfOthers(t *testing.T) {
 	in.profile.Object["status"] = map[string]any{"accessProviders": providers, "properties": []any{location}}
 	converge(t, in)
 	unstructured.RemoveNestedField(in.profile.Object, "status", "conditions")
+
 	want := map[string]any{
 		"accessProviders": providers, "version": map[string]any{"kubernetes": "v1.37.3"},
 		"properties": []any{location, map[string]any{"name": propertyClusterID, "value": "id-cloud"},
 			map[string]any{"name": corev1.LabelTopologyRegion, "value": "eu"}},
 	}
+
 	if diff := cmp.Diff(want, in.profile.Object["status"]); diff != "" {
 		t.Errorf("status (-want +got):\n%s", diff)
 	}

@@ -46,6 +46,7 @@ func newPublisher(c *Controller, version string) *publisher {
 		client: c.client.Resource(schema.GroupVersionResource{Group: group, Version: version, Resource: resource}).Namespace(v1alpha1.SystemNamespace),
 		queue:  workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](50*time.Millisecond, 30*time.Second)),
 	}
+
 	peerOf := func(node *corev1.Node) string { return node.Labels[v1alpha1.LabelPeer] }
 	p.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings of ClusterProfiles", ListWatch: c.peerings, Changed: enqueue(p.queue, (*v1alpha1.Peering).GetName),
@@ -54,6 +55,7 @@ func newPublisher(c *Controller, version string) *publisher {
 			peering.Status = v1alpha1.PeeringStatus{Conditions: peering.Status.Conditions}
 		},
 	})
+
 	p.nodes = informer.New(informer.Options[*corev1.Node]{
 		Name: "nodes of ClusterProfiles", ListWatch: c.nodes, Changed: enqueue(p.queue, peerOf),
 		Trim: func(node *corev1.Node) {
@@ -62,6 +64,7 @@ func newPublisher(c *Controller, version string) *publisher {
 		},
 		Indexers: cache.Indexers{indexPeer: func(obj any) ([]string, error) { return []string{peerOf(obj.(*corev1.Node))}, nil }},
 	})
+
 	p.profiles = informer.New(informer.Options[*unstructured.Unstructured]{
 		Name: resource, ListWatch: informer.ListWatch(c.client, p.client, nil), Changed: enqueue(p.queue, (*unstructured.Unstructured).GetName),
 	})
@@ -84,10 +87,12 @@ func enqueue[T comparable](queue workqueue.TypedInterface[string], key func(T) s
 func (p *publisher) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { p.peerings.Run(ctx) })
 	wg.Go(func() { p.nodes.Run(ctx) })
 	wg.Go(func() { p.profiles.Run(ctx) })
 	context.AfterFunc(ctx, p.queue.ShutDown)
+
 	for _, synced := range []<-chan struct{}{p.peerings.Synced(), p.nodes.Synced(), p.profiles.Synced()} {
 		select {
 		case <-ctx.Done():
@@ -95,6 +100,7 @@ func (p *publisher) run(ctx context.Context) {
 		case <-synced:
 		}
 	}
+
 	for p.processNextItem(ctx) {
 	}
 }
@@ -105,15 +111,18 @@ func (p *publisher) processNextItem(ctx context.Context) bool {
 		return false
 	}
 	defer p.queue.Done(name)
+
 	err := p.reconcile(ctx, name)
 	if err == nil {
 		p.queue.Forget(name)
 		return true
 	}
+
 	// A first failure is usually a cache that lags behind, or a CRD that is being deleted.
 	if attempt := p.queue.NumRequeues(name); attempt > 2 && ctx.Err() == nil {
 		p.log.Warn("failed to publish ClusterProfile", zap.String("peer", name), zap.Int("attempt", attempt), zap.Error(err))
 	}
+
 	p.queue.AddRateLimited(name)
 	return true
 }
@@ -127,9 +136,11 @@ func (p *publisher) reconcile(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+
 	p.reportConflict(name, next == actionConflict)
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
+
 	switch next {
 	case actionCreate:
 		_, err = p.client.Create(ctx, profile, metav1.CreateOptions{FieldManager: managerName})
@@ -143,6 +154,7 @@ func (p *publisher) reconcile(ctx context.Context, name string) error {
 	if err != nil && (next != actionDelete || !apierrors.IsNotFound(err)) {
 		return fmt.Errorf("%s ClusterProfile %s: %w", next, name, err)
 	}
+
 	return nil
 }
 

@@ -65,6 +65,7 @@ func New(cfg Config) *Controller {
 			}
 		},
 	})
+
 	c.agents = informer.New(informer.Options[*corev1.Pod]{
 		Name: "agents", Trim: trimAgent, Changed: func(_, _ *corev1.Pod) { c.wake() },
 		ListWatch: informer.ListWatch(cfg.Client, core.Pods(v1alpha1.AgentNamespace), func(o *metav1.ListOptions) {
@@ -103,6 +104,7 @@ func (c *Controller) wake() { loop.Trigger(c.changed) }
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { c.nodes.Run(ctx) })
 	wg.Go(func() { c.agents.Run(ctx) })
 	for ctx.Err() == nil {
@@ -111,10 +113,12 @@ func (c *Controller) Run(ctx context.Context) {
 			c.cfg.Log.Warn("failed to reconcile the gateways", zap.Error(err))
 			after = retryInterval
 		}
+
 		var requeue <-chan time.Time
 		if after > 0 {
 			requeue = time.After(after)
 		}
+
 		pause := time.After(minInterval)
 		select {
 		case <-ctx.Done():
@@ -134,8 +138,10 @@ func (c *Controller) reconcile(ctx context.Context, now time.Time) (time.Duratio
 	if !c.nodes.HasSynced() || !c.agents.HasSynced() || c.isCacheStale() {
 		return minInterval, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
+
 	nodes, requeueAfter := c.observe(now)
 	add, remove := plan(c.cfg.Policy, nodes)
 	if len(add) > 0 {
@@ -144,6 +150,7 @@ func (c *Controller) reconcile(ctx context.Context, now time.Time) (time.Duratio
 		}
 		add, remove = plan(c.cfg.Policy, nodes)
 	}
+
 	for _, n := range nodes {
 		if isAdded := slices.Contains(add, n.Name); isAdded || slices.Contains(remove, n.Name) {
 			if err := c.setLabel(ctx, n.Node, isAdded); err != nil {
@@ -171,6 +178,7 @@ func (c *Controller) observe(now time.Time) (nodes []node, requeueAfter time.Dur
 	for _, pod := range c.agents.List() {
 		ready[pod.Spec.NodeName] = ready[pod.Spec.NodeName] || isAgentReady(pod)
 	}
+
 	for _, n := range c.nodes.List() {
 		left := warmUp
 		if network.IsGateway(n) {
@@ -184,6 +192,7 @@ func (c *Controller) observe(now time.Time) (nodes []node, requeueAfter time.Dur
 		}
 		nodes = append(nodes, node{Node: n, agentReady: ready[n.Name], warm: left <= 0})
 	}
+
 	c.since = since
 	return nodes, requeueAfter
 }
@@ -200,6 +209,7 @@ func (c *Controller) findTwins(ctx context.Context, nodes []node) error {
 	if err != nil {
 		return fmt.Errorf("list twins: %w", err)
 	}
+
 	for i := range nodes {
 		nodes[i].hasTwins = used[nodes[i].Name]
 	}
@@ -216,6 +226,7 @@ func (c *Controller) setLabel(ctx context.Context, n *corev1.Node, isGateway boo
 		reason = "GatewayAdded"
 		message = "the node is now a gateway of the tunnel"
 	}
+
 	patch, err := json.Marshal(map[string]any{
 		"metadata": map[string]any{"resourceVersion": n.ResourceVersion, "labels": map[string]any{v1alpha1.LabelGateway: value}},
 	})
@@ -225,6 +236,7 @@ func (c *Controller) setLabel(ctx context.Context, n *corev1.Node, isGateway boo
 	if err != nil {
 		return fmt.Errorf("change the label %s of node %s: %w", v1alpha1.LabelGateway, n.Name, err)
 	}
+
 	c.written[n.Name] = n.ResourceVersion
 	c.cfg.Events.Event(n, corev1.EventTypeNormal, reason, message)
 	c.cfg.Log.Info(message, zap.String("node", n.Name))

@@ -69,6 +69,7 @@ func plan(p Policy, nodes []node) (add, remove []string) {
 			leaving = append(leaving, n)
 		}
 	}
+
 	candidates = slices.DeleteFunc(candidates, func(n node) bool { return hasWorkers && n.isControlPlane() })
 	wanted := p.Active + p.Standby
 	for len(kept) < wanted && len(candidates) > 0 {
@@ -77,6 +78,7 @@ func plan(p Policy, nodes []node) (add, remove []string) {
 		kept = append(kept, best)
 		candidates = slices.DeleteFunc(candidates, func(n node) bool { return n.Name == best.Name })
 	}
+
 	slices.SortFunc(kept, func(a, b node) int {
 		return cmp.Or(falseFirst(a.isManaged(), b.isManaged()), falseFirst(!a.isServing(), !b.isServing()), compareAge(a, b))
 	})
@@ -87,6 +89,7 @@ func plan(p Policy, nodes []node) (add, remove []string) {
 	if serving := slices.DeleteFunc(kept, func(n node) bool { return !n.isServing() }); len(serving) < p.Active {
 		return add, nil
 	}
+
 	for _, n := range leaving {
 		if n.isManaged() {
 			remove = append(remove, n.Name)

@@ -29,6 +29,7 @@ func parseNode(text string) node {
 			n.Labels[label[0]] = label[1]
 		}
 	}
+
 	n.warm = (has("gateway") || has("manual")) && !has("new")
 	if has("disrupted") {
 		n.Spec.Taints = []corev1.Taint{{Key: autoscaler.TaintDisrupted}}

@@ -69,6 +69,7 @@ func New(client kubernetes.Interface, peerings peeringclient.Peerings, log *zap.
 			}
 		},
 	})
+
 	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings for residency labels", ListWatch: informer.ListWatch(peerings, peerings, nil),
 		Trim: func(p *v1alpha1.Peering) {
@@ -97,6 +98,7 @@ func trimMeta(o *metav1.ObjectMeta) metav1.ObjectMeta {
 		}
 		return kept
 	}
+
 	return metav1.ObjectMeta{Name: o.Name, UID: o.UID, ResourceVersion: o.ResourceVersion,
 		Labels:      only(o.Labels, v1alpha1.LabelHasPeerSelector, v1alpha1.LabelNodesListed),
 		Annotations: only(o.Annotations, v1alpha1.AnnotationPeerSelector, v1alpha1.AnnotationVirtualNodes)}
@@ -133,6 +135,7 @@ func (c *Controller) reconcile(ctx context.Context) error {
 		}
 		return errors.Join(err, c.listNodes(ctx, nil))
 	}
+
 	if err := c.listNodes(ctx, peerings); err != nil {
 		return errors.Join(err, c.labelPeerings(ctx, peerings, false))
 	}
@@ -152,6 +155,7 @@ func (c *Controller) labelNamespaces(ctx context.Context) (first error) {
 			first = fmt.Errorf("label namespace %s: %w", ns.Name, err)
 		}
 	}
+
 	return first
 }
 
@@ -168,6 +172,7 @@ func (c *Controller) labelPeerings(ctx context.Context, peerings []*v1alpha1.Pee
 			first = fmt.Errorf("label Peering %s: %w", p.Name, err)
 		}
 	}
+
 	return first
 }
 
@@ -176,18 +181,22 @@ func (c *Controller) listNodes(ctx context.Context, peerings []*v1alpha1.Peering
 	for _, p := range peerings {
 		maps.Copy(nodes, residency.VirtualNodes(p))
 	}
+
 	ns, found := c.namespaces.Get("", v1alpha1.SystemNamespace)
 	if !found {
 		return fmt.Errorf("namespace %s does not exist", v1alpha1.SystemNamespace)
 	}
+
 	list := strings.Join(sets.List(nodes), ",")
 	if ns.Annotations[v1alpha1.AnnotationVirtualNodes] == list {
 		return nil
 	}
+
 	patched, err := c.client.CoreV1().Namespaces().Patch(ctx, ns.Name, types.MergePatchType, mergePatch(ns, "annotations", v1alpha1.AnnotationVirtualNodes, list), patchOptions())
 	if err != nil {
 		return fmt.Errorf("annotate namespace %s: %w", ns.Name, err)
 	}
+
 	c.namespaces.Swap(ns, patched)
 	return nil
 }

@@ -106,6 +106,7 @@ func plan(in *input) step {
 	case in.twin.DeletionTimestamp == nil:
 		return addFinalizer(in.twin)
 	}
+
 	return planDeleted(in)
 }
 
@@ -154,6 +155,7 @@ func planRetained(in *input) step {
 	case in.twin.Status.Phase != corev1.ClaimBound || in.pv.Status.Phase != corev1.VolumeBound:
 		return step{} // a provisioner deletes a Released volume whatever its claimRef is
 	}
+
 	return step{patchPV: withOriginalPolicy(in.pv)}
 }
 

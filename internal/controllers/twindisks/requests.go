@@ -111,6 +111,7 @@ func (c *Controller) apply(ctx context.Context, in *input, next step) error {
 			return fmt.Errorf("restore PVC %s: %w", in.name, err)
 		}
 	}
+
 	return nil
 }
 

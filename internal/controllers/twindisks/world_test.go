@@ -42,6 +42,7 @@ func newWorld() *world {
 	w.name = cache.NewObjectName("shop-1", "data")
 	w.namespace = tenantNamespace()
 	w.peerings = []v1alpha1.Peering{{Spec: v1alpha1.PeeringSpec{ClusterID: "home", Share: &v1alpha1.Share{Resources: storage("1Gi")}}}}
+
 	w.twin = &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop-1", Name: "data", UID: "first", Finalizers: []string{pvcProtection},
@@ -52,6 +53,7 @@ func newWorld() *world {
 		Spec:   corev1.PersistentVolumeClaimSpec{VolumeName: "disk", Resources: corev1.VolumeResourceRequirements{Requests: storage("1Gi")}},
 		Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound},
 	}
+
 	w.pv = &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: "disk", ResourceVersion: "7"},
 		Spec: corev1.PersistentVolumeSpec{

@@ -74,6 +74,7 @@ func (c Checkpoint) restore(now time.Time) counters {
 	for _, counter := range c.Counters {
 		all[counter.Key] = append(all[counter.Key], counter)
 	}
+
 	if end := c.Time.Add(maxCheckpointAge); now.After(end) {
 		all.stop(end)
 		for _, list := range all {
@@ -82,6 +83,7 @@ func (c Checkpoint) restore(now time.Time) counters {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -90,6 +92,7 @@ func (m *Meter) forEachPeer(ctx context.Context, do func(context.Context, *peer)
 	m.mu.Lock()
 	peers := slices.Collect(maps.Values(m.peers))
 	m.mu.Unlock()
+
 	for _, p := range peers {
 		requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		sent, err := do(requestCtx, p)
@@ -97,6 +100,7 @@ func (m *Meter) forEachPeer(ctx context.Context, do func(context.Context, *peer)
 		if !sent || errors.Is(err, context.Canceled) {
 			continue
 		}
+
 		m.mu.Lock()
 		wasFailing := p.failing
 		p.failing = err != nil
@@ -113,21 +117,26 @@ func (m *Meter) load(ctx context.Context, p *peer) (sent bool, err error) {
 	needed := p.needsLoad()
 	peering := p.peering
 	m.mu.Unlock()
+
 	if !needed {
 		return false, nil
 	}
+
 	configMap, err := p.store.get(ctx)
 	if err != nil {
 		return true, err
 	}
+
 	var checkpoint Checkpoint
 	if configMap != nil && metav1.IsControlledBy(configMap, peering) {
 		if checkpoint, err = DecodeCheckpoint(configMap); err != nil {
 			m.cfg.Log.Warn("the cost counters start from zero", zap.String("peer", p.name), zap.Error(err))
 		}
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	now := m.cfg.Now()
 	p.counters = checkpoint.restore(now)
 	p.savedAt = checkpoint.Time
@@ -189,6 +198,7 @@ func (s *store) get(ctx context.Context) (*corev1.ConfigMap, error) {
 	if err != nil {
 		return nil, fmt.Errorf("get ConfigMap %s: %w", s.name, err)
 	}
+
 	s.exists = true
 	s.version = configMap.ResourceVersion
 	s.stale = false
@@ -205,16 +215,19 @@ func (s *store) write(ctx context.Context, owner *v1alpha1.Peering, checkpoint C
 			return err
 		}
 	}
+
 	written, err := s.createOrPatch(ctx, &corev1.ConfigMap{
 		ObjectMeta: metav1.ObjectMeta{Name: s.name, ResourceVersion: s.version, OwnerReferences: []metav1.OwnerReference{{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: "Peering", Name: owner.Name, UID: owner.UID, Controller: new(true),
 		}}},
 		BinaryData: map[string][]byte{checkpointKey: data},
 	})
+
 	s.stale = err != nil
 	if s.stale {
 		return fmt.Errorf("write ConfigMap %s: %w", s.name, err)
 	}
+
 	s.exists = true
 	s.version = written.ResourceVersion
 	return nil
@@ -224,10 +237,12 @@ func (s *store) createOrPatch(ctx context.Context, want *corev1.ConfigMap) (*cor
 	if !s.exists {
 		return s.client.Create(ctx, want, metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
 	}
+
 	patch, err := json.Marshal(want)
 	if err != nil {
 		return nil, err
 	}
+
 	written, err := s.client.Patch(ctx, s.name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	if apierrors.IsNotFound(err) { // deleted with an earlier Peering of the same name
 		want.ResourceVersion = ""

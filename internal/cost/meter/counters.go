@@ -49,15 +49,18 @@ func (all counters) set(key cost.Key, amounts cost.Amounts, prices cost.Prices, 
 		if known {
 			currency = prices.Currency
 		}
+
 		isCurrent := func(c Counter) bool { return c.Resource == resource && c.Currency == currency }
 		if amounts[resource] > 0 && !slices.ContainsFunc(all[key], isCurrent) {
 			all[key] = append(all[key], Counter{Key: key, Resource: resource, Currency: currency, Since: now.Unix(), Time: now})
 		}
+
 		for i, c := range all[key] {
 			amount := 0.0
 			if isCurrent(c) {
 				amount = amounts[resource]
 			}
+
 			if c.Resource == resource && (c.Amount != amount || (amount > 0 && c.Price != price)) {
 				c = c.at(now)
 				c.Amount = amount
@@ -67,6 +70,7 @@ func (all counters) set(key cost.Key, amounts cost.Amounts, prices cost.Prices, 
 			}
 		}
 	}
+
 	return changed
 }
 

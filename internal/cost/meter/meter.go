@@ -69,8 +69,10 @@ func (m *Meter) Run(ctx context.Context) {
 	defer m.saveOnExit(ctx)
 	term := m.cfg.Now().Unix()
 	defer collector.Add(m.collect(term))()
+
 	ticker := time.NewTicker(checkpointInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -89,6 +91,7 @@ func (m *Meter) Run(ctx context.Context) {
 func (m *Meter) OnPeeringChange(before, after *v1alpha1.Peering) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	p := m.peerLocked(cmp.Or(after, before).Name)
 	p.peering = after
 	if after == nil {
@@ -131,6 +134,7 @@ func (m *Meter) WatchPods(peerName, node string) (changed func(before, after *co
 			p.update(cost.Key{Namespace: pod.Namespace, Peer: peerName, Pool: p.pools[node]}, m.cfg.Now())
 		}
 	}
+
 	return changed, func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -152,6 +156,7 @@ func (m *Meter) peerLocked(name string) *peer {
 func (m *Meter) expire() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	now := m.cfg.Now()
 	for name, p := range m.peers {
 		inUse := p.counters.expire(now)
@@ -190,10 +195,12 @@ func (p *peer) updateAll(now time.Time) {
 	if p.counters == nil {
 		return
 	}
+
 	p.synced = p.synced || p.hasSynced()
 	for key := range p.counters {
 		p.update(key, now)
 	}
+
 	for node, w := range p.watches {
 		for namespace := range w.namespaces {
 			p.update(cost.Key{Namespace: namespace, Peer: p.name, Pool: p.pools[node]}, now)
@@ -206,12 +213,14 @@ func (p *peer) update(key cost.Key, now time.Time) {
 	if !p.synced {
 		return
 	}
+
 	var sum requests
 	for node, w := range p.watches {
 		if pool, known := p.pools[node]; known && pool == key.Pool {
 			sum = sum.add(w.namespaces[key.Namespace], 1)
 		}
 	}
+
 	amounts := cost.Amounts{cost.CPU: sum.milliCPU / 1000, cost.Memory: sum.gib, cost.GPU: sum.gpus, cost.Other: sum.other, cost.NoRequests: sum.without}
 	p.dirty = p.counters.set(key, amounts, cost.PricesOf(p.peering, key.Pool), now) || p.dirty
 }
@@ -225,10 +234,12 @@ func requestsOf(pod *corev1.Pod) requests {
 	if pod == nil {
 		return requests{}
 	}
+
 	amounts := cost.Requests(pod)
 	if len(amounts) == 0 {
 		return requests{}
 	}
+
 	r := requests{pods: 1, milliCPU: math.Round(amounts[cost.CPU] * 1000), gib: amounts[cost.Memory], gpus: amounts[cost.GPU],
 		without: amounts[cost.NoRequests]}
 	for _, resource := range amounts.Unpriceable() {
@@ -258,10 +269,12 @@ func (w *podWatch) set(pod *corev1.Pod, now requests) bool {
 	if before == now {
 		return false
 	}
+
 	w.pods[pod.UID] = now
 	if now.pods == 0 {
 		delete(w.pods, pod.UID)
 	}
+
 	sum := w.namespaces[pod.Namespace].add(before, -1).add(now, 1)
 	w.namespaces[pod.Namespace] = sum
 	if sum.pods == 0 {

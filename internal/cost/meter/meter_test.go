@@ -59,6 +59,7 @@ func (f *fakeConfigMaps) Create(_ context.Context, c *corev1.ConfigMap, _ metav1
 	if (f.stored == nil && c.ResourceVersion != "") || (f.stored != nil && f.stored.ResourceVersion != c.ResourceVersion) {
 		return nil, apierrors.NewConflict(corev1.Resource("configmaps"), c.Name, errors.New("modified or deleted"))
 	}
+
 	f.writes++
 	f.stored = c
 	c.ResourceVersion = strconv.Itoa(f.writes)
@@ -177,6 +178,7 @@ func (f *fixture) scrape(metric string, by ...string) map[string]float64 {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	values := map[string]float64{}
 	for _, family := range families {
 		for _, m := range family.Metric {
@@ -184,15 +186,18 @@ func (f *fixture) scrape(metric string, by ...string) map[string]float64 {
 			for _, label := range m.Label {
 				labels[label.GetName()] = label.GetValue()
 			}
+
 			var key []string
 			for _, name := range by {
 				key = append(key, labels[name])
 			}
+
 			if family.GetName() == metric {
 				values[strings.Join(key, " ")] += m.GetCounter().GetValue() + m.GetGauge().GetValue()
 			}
 		}
 	}
+
 	return values
 }
 
@@ -257,6 +262,7 @@ func TestMeter_PriceAppliesFromItsChange(t *testing.T) {
 			f.advance(15 * time.Minute)
 			f.setPrices(prices)
 		}
+
 		f.advance(time.Minute)
 		f.expect(cost.MetricSeconds, map[string]float64{"USD": 1800, "EUR": 900, "CHF": 900, "unknown": 60}, "currency")
 		f.expect(cost.MetricCost, map[string]float64{"USD": 9 + 1, "EUR": 0.5, "CHF": 0}, "currency")
@@ -284,6 +290,7 @@ func TestMeter_ChangeOfLeader(t *testing.T) {
 				f.advance(61 * time.Second)
 				f.run("job", "4")
 				f.advance(row.stopAfter)
+
 				since := f.scrape(cost.MetricCost, "since")
 				terms := f.scrape(cost.MetricCost, "term")
 				if row.crash {
@@ -291,6 +298,7 @@ func TestMeter_ChangeOfLeader(t *testing.T) {
 				} else {
 					f.stop()
 				}
+
 				f.expect(cost.MetricSeconds, nil)
 				f.advance(15 * time.Second)
 				f.lead()
@@ -298,11 +306,13 @@ func TestMeter_ChangeOfLeader(t *testing.T) {
 				f.watch()
 				f.advance(time.Minute)
 				f.expectCPUSeconds(2*time.Since(start).Seconds() + 4*row.wantJob)
+
 				for value := range f.scrape(cost.MetricCost, "since") {
 					if since[value] == 0 {
 						f.Errorf("the label since has changed to %s", value)
 					}
 				}
+
 				for value := range f.scrape(cost.MetricCost, "term") {
 					if terms[value] != 0 {
 						f.Errorf("the label term is still %s", value)
@@ -413,11 +423,13 @@ func TestMeter_Writes(t *testing.T) {
 				f.Fatalf("%s: %d writes so far, want %d", when, got, want)
 			}
 		}
+
 		f.advance(2 * refreshInterval)
 		expectWrites("without pods", 0)
 		for i := range 1000 {
 			f.run(strconv.Itoa(i), strconv.Itoa(i+1)+"m")
 		}
+
 		f.advance(time.Minute)
 		expectWrites("after a burst", 1)
 		f.stop()
@@ -427,9 +439,11 @@ func TestMeter_Writes(t *testing.T) {
 		expectWrites("after a restart", 1)
 		f.advance(refreshInterval)
 		expectWrites("after an hour with the same pods", 2)
+
 		for name := range f.pods {
 			f.remove(name)
 		}
+
 		f.advance(3 * refreshInterval)
 		f.stop()
 		expectWrites("after the pods have left", 3)
@@ -444,6 +458,7 @@ func TestMeter_NewWatchReplacesPods(t *testing.T) {
 		delete(f.pods, "missed")
 		f.watch()
 		f.advance(10 * time.Second)
+
 		recreated := f.pods["kept"].DeepCopy() // a relist reports it as an update
 		recreated.UID = "recreated"
 		f.podChanged(f.pods["kept"], recreated)

@@ -26,6 +26,7 @@ func Map(a netip.Addr, from, to netip.Prefix) (netip.Addr, bool) {
 	if !from.Contains(a) || from.Bits() != to.Bits() || from.Addr().Is4() != to.Addr().Is4() {
 		return netip.Addr{}, false
 	}
+
 	bits := to.Bits()
 	out := a.AsSlice()
 	base := to.Addr().AsSlice()
@@ -33,6 +34,7 @@ func Map(a netip.Addr, from, to netip.Prefix) (netip.Addr, bool) {
 		mask := byte(0xff << (8 - min(8, max(0, bits-8*i))))
 		out[i] = base[i]&mask | out[i]&^mask
 	}
+
 	mapped, ok := netip.AddrFromSlice(out)
 	return mapped, ok
 }
@@ -62,6 +64,7 @@ func NewTable(aliases []Alias) (*Table, error) {
 		}
 		t.byRange = append(t.byRange, Alias{a.Range.Masked(), a.As.Masked()})
 	}
+
 	slices.SortFunc(t.byRange, func(a, b Alias) int { return a.Range.Compare(b.Range) })
 	t.byAlias = slices.Clone(t.byRange)
 	slices.SortFunc(t.byAlias, func(a, b Alias) int { return a.As.Compare(b.As) })
@@ -71,12 +74,14 @@ func NewTable(aliases []Alias) (*Table, error) {
 		if a.Range.Overlaps(b.Range) {
 			return nil, fmt.Errorf("%s and %s overlap", a.Range, b.Range)
 		}
+
 		first := t.byAlias[i]
 		second := t.byAlias[i+1]
 		if first.As.Overlaps(second.As) {
 			return nil, fmt.Errorf("aliases %s and %s of %s and %s overlap", first.As, second.As, first.Range, second.Range)
 		}
 	}
+
 	return t, nil
 }
 
@@ -133,6 +138,7 @@ func mapSorted(sorted []Alias, a netip.Addr, direction func(Alias) (from, to net
 	if next == 0 {
 		return netip.Addr{}, false
 	}
+
 	from, to := direction(sorted[next-1])
 	return Map(a, from, to)
 }
@@ -154,6 +160,7 @@ func Check(cidrs []netip.Prefix) error {
 	if len(cidrs) > MaxCIDRs {
 		return fmt.Errorf("%d CIDRs exceed the limit of %d: %w", len(cidrs), MaxCIDRs, ErrInvalidCIDR)
 	}
+
 	for i, r := range cidrs {
 		if reason := invalidReason(r); reason != "" {
 			return fmt.Errorf("%s: %s: %w", r, reason, ErrInvalidCIDR)
@@ -164,6 +171,7 @@ func Check(cidrs []netip.Prefix) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -180,6 +188,7 @@ func invalidReason(r netip.Prefix) string {
 	case a.Is6() && r.Bits() < minPrefixLen6:
 		return fmt.Sprintf("is larger than /%d", minPrefixLen6)
 	}
+
 	for _, block := range reservedCIDRs() {
 		if r.Overlaps(block.prefix) {
 			return "contains " + block.description

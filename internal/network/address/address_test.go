@@ -67,10 +67,12 @@ func TestTable_RoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		table, err := NewTable(aliases)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		seen := map[netip.Addr]netip.Addr{}
 		for _, a := range aliases {
 			for range 20 {
@@ -99,6 +101,7 @@ func TestTable_Edges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for addr, want := range map[string]string{
 		"10.1.0.0": "100.64.0.0", "10.1.255.255": "100.64.255.255", "10.2.0.0": "", "10.0.255.255": "", "10.3.1.1": "10.3.1.1",
 		"0.0.0.0": "", "255.255.255.255": "", "fd00::1": "", "::ffff:10.1.0.9": "100.64.0.9",
@@ -110,6 +113,7 @@ func TestTable_Edges(t *testing.T) {
 			}
 		})
 	}
+
 	if _, ok := (&Table{}).Map(netip.MustParseAddr("10.1.0.1")); ok {
 		t.Error("the empty table maps something")
 	}
@@ -127,6 +131,7 @@ func TestIdentity(t *testing.T) {
 			}
 		})
 	}
+
 	if !table.Equal(Identity(prefixes("fd00:1::/48", "10.1.0.0/16"))) || table.Equal(Identity(nil)) ||
 		table.Equal(&Table{}) || table.Equal(nil) || len(table.Aliases()) > 0 {
 		t.Error("Equal or Aliases is wrong for an identity table")
@@ -161,6 +166,7 @@ func TestCheck(t *testing.T) {
 			}
 		})
 	}
+
 	for _, valid := range []string{"10.0.0.0/8", "10.96.0.1/32", "192.168.1.0/24", "100.64.0.0/10", "fd00::/16",
 		"2001:db8::/32", "203.0.113.0/24"} {
 		t.Run(valid, func(t *testing.T) {
@@ -169,13 +175,16 @@ func TestCheck(t *testing.T) {
 			}
 		})
 	}
+
 	if err := Check(prefixes("10.0.0.0/8", "10.1.0.0/16")); !errors.Is(err, ErrInvalidCIDR) {
 		t.Errorf("overlapping CIDRs were not refused: %v", err)
 	}
+
 	many := make([]netip.Prefix, MaxCIDRs+1)
 	for i := range many {
 		many[i] = netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(i)}), 16)
 	}
+
 	if err := Check(many); !errors.Is(err, ErrInvalidCIDR) {
 		t.Errorf("%d CIDRs were not refused: %v", len(many), err)
 	}
@@ -209,6 +218,7 @@ func TestMergeAliases(t *testing.T) {
 		}
 		return out
 	}
+
 	apart := aliases("10.0.0.0/32", "10.9.0.1/32", "10.0.0.1/32", "10.9.0.2/32")
 	crossed := aliases("10.0.0.0/32",
 		"10.9.0.1/32", "10.0.0.1/32", "10.9.0.0/32")
@@ -239,6 +249,7 @@ func TestCondense(t *testing.T) {
 	for i := range 200 {
 		scattered = append(scattered, fmt.Sprintf("100.%d.%d.7/32", 64+i%64, i))
 	}
+
 	for name, row := range map[string]struct {
 		in    []string
 		limit int
@@ -286,10 +297,12 @@ func randomCIDRs(random *rand.Rand, n int) []PeerCIDR {
 			a := [16]byte{0: 0xfd, 1: byte(random.IntN(2)), 7: byte(random.IntN(8)), 15: byte(random.IntN(256))}
 			p = netip.PrefixFrom(netip.AddrFrom16(a), 40+random.IntN(89)).Masked()
 		}
+
 		if !slices.ContainsFunc(out, func(r PeerCIDR) bool { return r.Overlaps(p) }) {
 			out = append(out, PeerCIDR{Prefix: p, AlwaysAlias: random.IntN(3) == 0, Unapproved: random.IntN(3) == 0})
 		}
 	}
+
 	return out
 }
 

@@ -72,13 +72,16 @@ func Allocate(r Request) ([]Alias, error) {
 		}
 		return a.Addr().Compare(b.Addr())
 	})
+
 	prefixes := make([]netip.Prefix, len(cidrs))
 	for i, cidr := range cidrs {
 		prefixes[i] = cidr.Prefix
 	}
+
 	if err := Check(prefixes); err != nil {
 		return nil, err
 	}
+
 	a := allocation{Request: r, peerCIDRs: prefixes, taken: slices.Concat(r.Own, r.Used), done: map[netip.Prefix]bool{}}
 	for _, step := range []func(PeerCIDR) error{a.tryFixed, a.tryPrevious, a.tryUntranslated, a.tryPools} {
 		for _, cidr := range cidrs {
@@ -91,6 +94,7 @@ func Allocate(r Request) ([]Alias, error) {
 			}
 		}
 	}
+
 	slices.SortFunc(a.out, func(a, b Alias) int { return a.Range.Compare(b.Range) })
 	return a.out, errors.Join(a.errs...)
 }
@@ -151,6 +155,7 @@ func (a *allocation) tryFixed(cidr PeerCIDR) error {
 	if route := firstOverlap(a.Routed, as); route != nil && as == cidr.Prefix {
 		return fmt.Errorf("use %s without translation: %w: nodes of this cluster have a route to %s", cidr.Prefix, ErrConflict, route)
 	}
+
 	a.accept(cidr, as)
 	return nil
 }
@@ -187,6 +192,7 @@ func (a *allocation) tryPools(cidr PeerCIDR) error {
 			as, ok = findFreeBlock(pools[i], cidr.Prefix, a.Peer, taken)
 		}
 	}
+
 	if previous, had := findAlias(a.Previous, cidr); !ok && had && previous != cidr.Prefix && a.isUnallocated(previous) {
 		as = previous
 		ok = true
@@ -194,6 +200,7 @@ func (a *allocation) tryPools(cidr PeerCIDR) error {
 	if !ok {
 		return fmt.Errorf("%s: %w: the pools are full, or nodes of this cluster have routes to them", cidr.Prefix, ErrPoolsExhausted)
 	}
+
 	a.accept(cidr, as)
 	return nil
 }
@@ -245,6 +252,7 @@ func blockedCIDRs(pool netip.Prefix, taken []netip.Prefix) []netip.Prefix {
 			inPool = append(inPool, t)
 		}
 	}
+
 	for _, r := range reservedCIDRs() {
 		if r.prefix.Overlaps(pool) {
 			inPool = append(inPool, r.prefix)
@@ -263,6 +271,7 @@ func searchOrder(cidr netip.Prefix, peer string, n uint64) (spans [][2]uint64) {
 			slices.Reverse(parts)
 		}
 	}
+
 	sum := sha256.Sum256([]byte("spillway alias\n" + peer + "\n" + cidr.String()))
 	start := binary.BigEndian.Uint64(sum[:])
 	for _, part := range parts {

@@ -221,6 +221,7 @@ func checkInvariants(t *testing.T, r Request, got []Alias) {
 	if len(got) != len(r.Ranges) {
 		t.Fatalf("%d of %d CIDRs have an alias", len(got), len(r.Ranges))
 	}
+
 	for i, a := range got {
 		if !isValidAlias(a) || a.As != a.As.Masked() || invalidReason(a.As) != "" {
 			t.Fatalf("%s has the invalid alias %s", a.Range, a.As)
@@ -228,11 +229,13 @@ func checkInvariants(t *testing.T, r Request, got []Alias) {
 		if other := firstOverlap(slices.Concat(r.Own, r.Used, r.Routed), a.As); other != nil {
 			t.Fatalf("%s maps to %s, which overlaps %s", a.Range, a.As, other)
 		}
+
 		for _, b := range got[:i] {
 			if a.As.Overlaps(b.As) {
 				t.Fatalf("aliases overlap: %s maps to %s and %s to %s", a.Range, a.As, b.Range, b.As)
 			}
 		}
+
 		always := slices.ContainsFunc(r.Ranges, func(cidr PeerCIDR) bool { return cidr.Prefix == a.Range && cidr.AlwaysAlias })
 		unapproved := slices.ContainsFunc(r.Ranges, func(cidr PeerCIDR) bool { return cidr.Prefix == a.Range && cidr.Unapproved })
 		before := slices.Contains(r.Previous, Alias{a.Range, a.Range})
@@ -262,10 +265,12 @@ func (c *testCluster) reconcile(t *testing.T, peer *testCluster) {
 			}
 		}
 	}
+
 	got, err := Allocate(r)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	checkInvariants(t, r, got)
 	c.aliases[peer.id] = got
 }
@@ -280,6 +285,7 @@ func TestAllocate_SeveralClusters(t *testing.T) {
 			clusters[i] = &testCluster{id: fmt.Sprint("id-", random.Uint64()),
 				cidrs: randomCIDRs(random, 1+random.IntN(6)), aliases: map[string][]Alias{}}
 		}
+
 		for range 3 * len(clusters) * len(clusters) {
 			a := clusters[random.IntN(len(clusters))]
 			b := clusters[random.IntN(len(clusters))]
@@ -290,6 +296,7 @@ func TestAllocate_SeveralClusters(t *testing.T) {
 				a.cidrs = randomCIDRs(random, 1+random.IntN(6))
 			}
 		}
+
 		for range 2 { // the next reconcile replaces aliases that overlap newer CIDRs
 			for _, a := range clusters {
 				for _, b := range clusters {
@@ -299,6 +306,7 @@ func TestAllocate_SeveralClusters(t *testing.T) {
 				}
 			}
 		}
+
 		for _, a := range clusters {
 			checkUnambiguous(t, random, a, clusters)
 		}
@@ -313,10 +321,12 @@ func checkUnambiguous(t *testing.T, random *rand.Rand, a *testCluster, all []*te
 		if a == b {
 			continue
 		}
+
 		table, err := NewTable(a.aliases[b.id])
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, r := range b.cidrs {
 			remote := randomAddr(random, r.Prefix)
 			local, ok := table.Map(remote)
@@ -327,6 +337,7 @@ func checkUnambiguous(t *testing.T, random *rand.Rand, a *testCluster, all []*te
 				t.Fatalf("%s of %s maps to the local address %s in %s", remote, b.id, local, a.id)
 			}
 		}
+
 		for _, e := range a.aliases[b.id] {
 			if firstOverlap(seen, e.As) != nil {
 				t.Fatalf("%s has overlapping aliases at %s", a.id, e.As)
@@ -346,6 +357,7 @@ func TestAllocate_ManyPeers(t *testing.T) {
 		if err != nil {
 			t.Fatalf("peer %d: %v", i, err)
 		}
+
 		for _, a := range got {
 			if firstOverlap(slices.Concat(used, own), a.As) != nil {
 				t.Fatalf("peer %d: %s as %s overlaps", i, a.Range, a.As)

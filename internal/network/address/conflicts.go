@@ -13,6 +13,7 @@ func usedByOtherSoftware(routes []netip.Prefix) []netip.Prefix {
 	if slices.ContainsFunc(routes, netip.MustParsePrefix("100.100.100.100/32").Overlaps) {
 		return []netip.Prefix{netip.MustParsePrefix("100.64.0.0/10")}
 	}
+
 	// OVN-Kubernetes uses these inside its logical routers.
 	return []netip.Prefix{
 		netip.MustParsePrefix("100.64.0.0/16"), // join subnet

@@ -24,6 +24,7 @@ func TestAllocate_AvoidsOtherSoftware(t *testing.T) {
 				if err != nil || len(got) != 3 {
 					t.Fatalf("peer %d: got %v, %v", id, got, err)
 				}
+
 				for _, a := range got {
 					if !prefix(row.pool).Overlaps(a.As) || firstOverlap(ovn, a.As) != nil {
 						t.Fatalf("peer %d: got %s, want an alias in %s outside %v", id, a.As, row.pool, ovn)

@@ -15,11 +15,13 @@ func Merge(cidrs []netip.Prefix) []netip.Prefix {
 			sorted = append(sorted, r.Masked())
 		}
 	}
+
 	slices.SortFunc(sorted, netip.Prefix.Compare)
 	for _, r := range sorted {
 		if len(out) > 0 && out[len(out)-1].Overlaps(r) {
 			continue // in sort order, the previous CIDR contains this one
 		}
+
 		out = append(out, r)
 		for len(out) > 1 {
 			joined, ok := join(out[len(out)-2], out[len(out)-1])
@@ -29,6 +31,7 @@ func Merge(cidrs []netip.Prefix) []netip.Prefix {
 			out = append(out[:len(out)-2], joined)
 		}
 	}
+
 	return out
 }
 
@@ -40,6 +43,7 @@ func MergeAliases(aliases []Alias) []Alias {
 		if len(out) > 0 && out[len(out)-1].Range.Overlaps(a.Range) {
 			continue // in sort order, the previous alias contains this one
 		}
+
 		for len(out) > 0 {
 			prev := out[len(out)-1]
 			whole, rangesJoin := join(prev.Range, a.Range)
@@ -52,6 +56,7 @@ func MergeAliases(aliases []Alias) []Alias {
 		}
 		out = append(out, a)
 	}
+
 	return out
 }
 
@@ -100,6 +105,7 @@ func Condense(cidrs []netip.Prefix, bits4, bits6, limit int) []netip.Prefix {
 			}
 			wide = append(wide, Widen(r, max(bits, 0)))
 		}
+
 		if out := Merge(wide); len(out) <= limit || (bits4 <= 0 && bits6 <= 0) {
 			return out
 		}

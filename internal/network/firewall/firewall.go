@@ -33,6 +33,7 @@ func Dropping(links []string, ipv6 bool) ([]Chain, error) {
 			out = append(out, c)
 		}
 	}
+
 	return out, errors.Join(errs...)
 }
 
@@ -98,6 +99,7 @@ func (l ruleList) evaluate(p packet) (verdict, error) {
 	if err != nil {
 		return verdictReturn, err
 	}
+
 	for _, r := range rules {
 		switch {
 		case r.verdict == verdictContinue || !r.matches(p):
@@ -111,5 +113,6 @@ func (l ruleList) evaluate(p packet) (verdict, error) {
 			return r.verdict, nil
 		}
 	}
+
 	return verdictReturn, nil
 }

@@ -40,13 +40,16 @@ func check(t *testing.T, script string, ipv6 bool, want int) {
 	enterNamespace(t)
 	run(t, script)
 	links := []string{"ours0", "ours-vx"}
+
 	chains, err := Dropping(links, ipv6)
 	if err != nil || len(chains) != want {
 		t.Fatalf("got %+v, %v; want %d chains", chains, err, want)
 	}
+
 	for _, c := range chains {
 		run(t, strings.Join(c.AcceptCommands("ours"), "\n"))
 	}
+
 	if chains, err := Dropping(links, ipv6); err != nil || len(chains) > 0 {
 		t.Errorf("after the commands: got %+v, %v; want none", chains, err)
 	}

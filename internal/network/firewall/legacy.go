@@ -59,6 +59,7 @@ func legacyChains() ([]Chain, error) {
 	if !slices.Contains(strings.Fields(string(names)), "filter") {
 		return nil, nil
 	}
+
 	info, table, err := readLegacyFilter()
 	if err != nil {
 		return nil, fmt.Errorf("read legacy iptables: %w", err)
@@ -66,6 +67,7 @@ func legacyChains() ([]Chain, error) {
 	if policy, _, err := table.parseEntry(int(info.Underflow[unix.NF_INET_FORWARD])); policy.verdict != verdictDrop {
 		return nil, err
 	}
+
 	return []Chain{{Name: "iptables-legacy FORWARD", iptables: "iptables-legacy",
 		rules: table.rules(int(info.HookEntry[unix.NF_INET_FORWARD]))}}, nil
 }
@@ -77,10 +79,12 @@ func readLegacyFilter() (info iptInfo, table legacyTable, err error) {
 		return info, nil, err
 	}
 	defer unix.Close(fd)
+
 	copy(info.Name[:], "filter")
 	if err := getsockopt(fd, iptGetInfo, unsafe.Pointer(&info), uint32(unsafe.Sizeof(info))); err != nil {
 		return info, nil, err
 	}
+
 	buf := make([]byte, iptEntriesHeaderSize+info.Size)
 	copy(buf, info.Name[:])
 	binary.NativeEndian.PutUint32(buf[len(info.Name):], info.Size)
@@ -117,18 +121,21 @@ func (t legacyTable) parseEntry(offset int) (r rule, next int, err error) {
 	if err != nil {
 		return r, 0, err
 	}
+
 	next = offset + int(e.NextOffset)
 	matches := t[offset+size : offset+int(e.TargetOffset)]
 	target := t[offset+int(e.TargetOffset) : next]
 	for len(matches) > 0 && extensionName(matches) == "comment" {
 		matches = matches[binary.NativeEndian.Uint16(matches):]
 	}
+
 	hasExtension := len(matches) > 0 || extensionName(target) != ""
 	hasOtherCriteria := e.Addresses != [16]byte{} || e.Inverted != 0 || e.Flags&^iptFlagGoto != 0
 	excludesTCP := e.Protocol != 0 && e.Protocol != unix.IPPROTO_TCP
 	if hasExtension || hasOtherCriteria || excludesTCP {
 		return r, next, nil
 	}
+
 	r.in = string(e.In[:bytes.Count(e.InMask[:], []byte{0xff})])
 	r.out = string(e.Out[:bytes.Count(e.OutMask[:], []byte{0xff})])
 	switch code := int(int32(binary.NativeEndian.Uint32(target[xtHeaderSize:]))); {
@@ -141,6 +148,7 @@ func (t legacyTable) parseEntry(offset int) (r rule, next int, err error) {
 		r.verdict = verdictJump
 		r.target = t.rules(code)
 	}
+
 	return r, next, nil
 }
 

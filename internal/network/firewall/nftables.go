@@ -18,11 +18,13 @@ func nftablesChains(ipv6 bool) ([]Chain, error) {
 	if ipv6 {
 		families[nftables.TableFamilyIPv6] = family{"ip6", "ip6tables"}
 	}
+
 	conn := &nftables.Conn{}
 	all, err := conn.ListChains()
 	if err != nil {
 		return nil, fmt.Errorf("list nftables chains: %w", err)
 	}
+
 	var out []Chain
 	for _, c := range all {
 		f, ok := families[c.Table.Family]
@@ -31,6 +33,7 @@ func nftablesChains(ipv6 bool) ([]Chain, error) {
 		if !ok || !isForward || !dropsByDefault {
 			continue
 		}
+
 		chain := Chain{Name: fmt.Sprintf("%s %s %s", f.name, c.Table.Name, c.Name), rules: nftablesRules(conn, c.Table, c.Name)}
 		if f.iptables != "" && c.Table.Name == "filter" && c.Name == "FORWARD" {
 			chain.Name = f.iptables + " FORWARD"
@@ -38,6 +41,7 @@ func nftablesChains(ipv6 bool) ([]Chain, error) {
 		}
 		out = append(out, chain)
 	}
+
 	return out, nil
 }
 
@@ -82,10 +86,12 @@ func parseExpressions(exprs []expr.Any) (r rule, target string) {
 			}[e.Kind]
 			return r, e.Chain
 		}
+
 		if !understood {
 			break
 		}
 	}
+
 	return rule{}, ""
 }
 

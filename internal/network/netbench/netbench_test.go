@@ -20,6 +20,7 @@ func serve(t *testing.T) netip.AddrPort {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(ctx) }()
 	t.Cleanup(func() {
@@ -39,6 +40,7 @@ func TestRun_MeasuresEverything(t *testing.T) {
 	if got.UpBitsPerSecond <= 0 || got.DownBitsPerSecond <= 0 {
 		t.Errorf("throughput %g up, %g down", got.UpBitsPerSecond, got.DownBitsPerSecond)
 	}
+
 	for name, l := range map[string]Latency{"TCP": got.TCP, "UDP": got.UDP} {
 		t.Run(name, func(t *testing.T) {
 			if l.Count != 50 || l.Lost != 0 || l.MedianMicros <= 0 || l.P99Micros < l.MedianMicros {
@@ -66,21 +68,26 @@ func runBeforeServer(t *testing.T) error {
 	if err != nil {
 		return err
 	}
+
 	address := probe.Addr().(*net.TCPAddr).AddrPort()
 	probe.Close()
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	done := make(chan error, 1)
 	running.Go(func() {
 		_, err := Run(ctx, Options{Target: address, Count: 1, Wait: time.Minute})
 		done <- err
 	})
+
 	server, err := Listen(ctx, address.String())
 	if err != nil {
 		return err
 	}
+
 	running.Go(func() { _ = server.Serve(ctx) })
 	return <-done
 }
@@ -90,10 +97,12 @@ func TestRun_NoServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	closed.Close()
 	if _, err := Run(t.Context(), Options{Target: closed.Addr().(*net.TCPAddr).AddrPort(), Count: 1}); err == nil {
 		t.Error("no error without a server")
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := Run(ctx, Options{Target: serve(t), Count: 1, Wait: time.Hour}); !errors.Is(err, context.Canceled) {
@@ -121,6 +130,7 @@ func TestServer_ClosesOtherProtocols(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	if _, err := conn.Write([]byte("GET / HTTP/1.1\r\n\r\n")); err != nil {
 		t.Fatal(err)
 	}

@@ -65,6 +65,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	if err := waitForServer(ctx, o); err != nil {
 		return result, err
 	}
+
 	var err error
 	if o.Count > 0 {
 		if result.TCP, err = measureTCPLatency(ctx, o); err != nil {
@@ -74,6 +75,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 			return result, fmt.Errorf("measure UDP round trips to %s: %w", o.Target, err)
 		}
 	}
+
 	if o.Duration > 0 {
 		if result.UpBitsPerSecond, err = measureUpload(ctx, o); err != nil {
 			return result, fmt.Errorf("measure throughput to %s: %w", o.Target, err)
@@ -82,6 +84,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 			return result, fmt.Errorf("measure throughput from %s: %w", o.Target, err)
 		}
 	}
+
 	return result, nil
 }
 
@@ -96,6 +99,7 @@ func waitForServer(ctx context.Context, o Options) error {
 		if ctx.Err() != nil || time.Now().After(deadline) {
 			return fmt.Errorf("connect to %s: %w", o.Target, err)
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-time.After(dialRetryInterval):
@@ -120,10 +124,12 @@ func dial(ctx context.Context, o Options, mode byte, d time.Duration) (*net.TCPC
 func measureTCPLatency(ctx context.Context, o Options) (Latency, error) {
 	ctx, cancel := context.WithCancel(ctx) // cancel closes the connection
 	defer cancel()
+
 	conn, err := dial(ctx, o, modeEcho, 0)
 	if err != nil {
 		return Latency{}, err
 	}
+
 	message := make([]byte, messageSize)
 	rtts := make([]time.Duration, 0, o.Count)
 	for range o.Count {
@@ -137,6 +143,7 @@ func measureTCPLatency(ctx context.Context, o Options) (Latency, error) {
 		}
 		rtts = append(rtts, time.Since(start))
 	}
+
 	return summarize(rtts, 0), nil
 }
 
@@ -148,6 +155,7 @@ func measureUDPLatency(ctx context.Context, o Options) (Latency, error) {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
+
 	message := make([]byte, messageSize)
 	copy(message, magic)
 	rtts := make([]time.Duration, 0, o.Count)
@@ -164,12 +172,15 @@ func measureUDPLatency(ctx context.Context, o Options) (Latency, error) {
 				continue
 			}
 		}
+
 		if ctx.Err() != nil {
 			return Latency{}, ctx.Err()
 		}
+
 		lost = lost + 1
 		consecutive = consecutive + 1
 	}
+
 	return summarize(rtts, lost), nil
 }
 
@@ -178,6 +189,7 @@ func readEcho(conn net.Conn, number uint64, deadline time.Time) error {
 	if err := conn.SetReadDeadline(deadline); err != nil {
 		return err
 	}
+
 	reply := make([]byte, messageSize)
 	for {
 		n, err := conn.Read(reply)
@@ -195,10 +207,12 @@ func readEcho(conn net.Conn, number uint64, deadline time.Time) error {
 func measureUpload(ctx context.Context, o Options) (float64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	conn, err := dial(ctx, o, modeUp, o.Duration)
 	if err != nil {
 		return 0, err
 	}
+
 	start := time.Now()
 	_ = conn.SetDeadline(start.Add(o.Duration + drainTimeout))
 	if _, err := writeFor(conn, o.Duration); err != nil {
@@ -207,6 +221,7 @@ func measureUpload(ctx context.Context, o Options) (float64, error) {
 	if err := conn.CloseWrite(); err != nil {
 		return 0, err
 	}
+
 	count := make([]byte, 8)
 	if _, err := io.ReadFull(conn, count); err != nil {
 		return 0, err
@@ -217,10 +232,12 @@ func measureUpload(ctx context.Context, o Options) (float64, error) {
 func measureDownload(ctx context.Context, o Options) (float64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	conn, err := dial(ctx, o, modeDown, o.Duration)
 	if err != nil {
 		return 0, err
 	}
+
 	start := time.Now()
 	_ = conn.SetDeadline(start.Add(o.Duration + drainTimeout))
 	n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{conn}, make([]byte, 256<<10))
@@ -236,6 +253,7 @@ func summarize(rtts []time.Duration, lost int) Latency {
 	if len(rtts) == 0 {
 		return l
 	}
+
 	slices.Sort(rtts)
 	micros := func(percent int) float64 {
 		return float64(rtts[min(len(rtts)*percent/100, len(rtts)-1)].Nanoseconds()) / 1000

@@ -30,10 +30,12 @@ func Listen(ctx context.Context, address string) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen on TCP %s: %w", address, err)
 	}
+
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
+
 	tcp := listener.(*net.TCPListener)
 	udpAddress := net.JoinHostPort(host, fmt.Sprint(tcp.Addr().(*net.TCPAddr).Port))
 	packets, err := config.ListenPacket(ctx, "udp", udpAddress)
@@ -53,8 +55,10 @@ func (s *Server) Serve(ctx context.Context) error {
 		s.udp.Close()
 	})
 	defer stop()
+
 	var group sync.WaitGroup
 	defer group.Wait()
+
 	udpErr := make(chan error, 1)
 	group.Go(func() { udpErr <- s.echoPackets() })
 	for {
@@ -108,11 +112,13 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 	defer s.recoverPanic()
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
+
 	_ = conn.SetDeadline(time.Now().Add(2 * maxDuration))
 	mode, d, err := readHeader(conn)
 	if err != nil {
 		return
 	}
+
 	switch mode {
 	case modeUp:
 		n, err := io.Copy(io.Discard, conn)

@@ -53,6 +53,7 @@ func dialProxy(ctx context.Context, dial DialFunc, via *url.URL, address string)
 		}
 		return socks.(proxy.ContextDialer).DialContext(ctx, "tcp", address)
 	}
+
 	conn, err := dial(ctx, "tcp", net.JoinHostPort(via.Hostname(), cmp.Or(via.Port(), defaultPort)))
 	if err != nil {
 		return nil, err
@@ -60,6 +61,7 @@ func dialProxy(ctx context.Context, dial DialFunc, via *url.URL, address string)
 	if via.Scheme == "https" {
 		conn = tls.Client(conn, &tls.Config{ServerName: via.Hostname(), MinVersion: tls.VersionTLS12})
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	err = connect(conn, via.User, address)
 	if !stop() {
@@ -82,6 +84,7 @@ func connect(conn net.Conn, user *url.Userinfo, address string) error {
 	if err := request.Write(conn); err != nil {
 		return err
 	}
+
 	response, err := http.ReadResponse(bufio.NewReader(conn), request) // its body is the tunnel, so it is not closed
 	if err != nil {
 		return err

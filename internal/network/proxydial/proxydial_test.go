@@ -19,6 +19,7 @@ func TestDial_ConnectsToTheProxy(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got := ""
 			_, err = Dial(t.Context(), func(_ context.Context, _, address string) (net.Conn, error) {
 				got = address

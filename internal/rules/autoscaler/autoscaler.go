@@ -40,6 +40,7 @@ func DrainingSince(node *corev1.Node, now time.Time) time.Time {
 	if node.DeletionTimestamp != nil { // Karpenter's taint has no time, but it drains only deleted nodes
 		times = append(times, node.DeletionTimestamp.Time)
 	}
+
 	for _, t := range node.Spec.Taints {
 		if seconds, err := strconv.ParseInt(t.Value, 10, 64); err == nil && t.Key == TaintToBeDeleted {
 			times = append(times, time.Unix(seconds, 0))
@@ -58,6 +59,7 @@ func SafeToEvict(pod *corev1.Pod) string {
 	if value, set := pod.Annotations[AnnotationSafeToEvict]; set && slices.Contains([]string{"true", "false", "on-completion"}, value) {
 		return value
 	}
+
 	owner := metav1.GetControllerOfNoCopy(pod)
 	switch {
 	case owner == nil:

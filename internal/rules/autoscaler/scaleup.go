@@ -28,6 +28,7 @@ func ScaleUpOf(e *corev1.Event) ScaleUp {
 			return ScaleUpRefused
 		}
 	}
+
 	return ""
 }
 

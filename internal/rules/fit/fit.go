@@ -89,6 +89,7 @@ func CheckVirtual(pod *corev1.Pod, v volumes.Verdict, node *corev1.Node) Obstacl
 	case !v.AllowsNode(node.Labels):
 		return conflict("is not in the allowedTopologies of the StorageClass of the pod's PVC")
 	}
+
 	for _, spread := range pod.Spec.TopologySpreadConstraints {
 		if _, found := node.Labels[spread.TopologyKey]; !found && spread.WhenUnsatisfiable == corev1.DoNotSchedule {
 			return conflict(fmt.Sprintf("lacks the label %s of the pod's topology spread constraint", spread.TopologyKey))
@@ -113,6 +114,7 @@ func CheckSize(pod *corev1.Pod, node *corev1.Node) Obstacle {
 				has = size
 			}
 		}
+
 		switch {
 		case need.Cmp(has) <= 0:
 		case has.IsZero():
@@ -121,5 +123,6 @@ func CheckSize(pod *corev1.Pod, node *corev1.Node) Obstacle {
 			return Obstacle{Cause: Size, Message: fmt.Sprintf("the pod needs %s %s, and %s has %s", name, &need, largest, &has)}
 		}
 	}
+
 	return Obstacle{}
 }

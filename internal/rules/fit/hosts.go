@@ -28,6 +28,7 @@ func SelfAntiAffinity(pod *corev1.Pod) (out []corev1.PodAffinityTerm) {
 	if pod.Spec.Affinity == nil || pod.Spec.Affinity.PodAntiAffinity == nil {
 		return nil
 	}
+
 	for _, term := range pod.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution {
 		selector, err := metav1.LabelSelectorAsSelector(term.LabelSelector)
 		own := len(term.Namespaces) == 0 || slices.Contains(term.Namespaces, pod.Namespace)

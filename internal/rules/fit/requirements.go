@@ -35,6 +35,7 @@ func RequirementsOf(pod *corev1.Pod) Requirements {
 			}
 		}
 	}
+
 	return Requirements{pod.Spec.NodeSelector, nodeaffinity.NewRequiredNodeAffinity(pod.Spec.NodeSelector, affinity),
 		pod.Spec.Tolerations, RequiredFeatures(pod)}
 }
@@ -50,10 +51,12 @@ func (r Requirements) Check(node *corev1.Node) Obstacle {
 		}
 		return o
 	}
+
 	virtual := isVirtual(node)
 	if o := CheckTaints(r.tolerations, node, func(t *corev1.Taint) bool { return !virtual || !IsSpillwayTaint(t) }); o.Cause != None {
 		return o
 	}
+
 	for _, feature := range r.features {
 		if virtual && !slices.Contains(node.Status.DeclaredFeatures, feature) {
 			return Obstacle{Cause: Conflict, Message: "does not declare the feature " + feature + ", which the pod needs"}

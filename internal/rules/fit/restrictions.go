@@ -26,6 +26,7 @@ func CheckRestrictions(pod *corev1.Pod, r v1alpha1.PodRestrictions) Obstacle {
 		return Obstacle{Cause: Refused, Subject: "spillway peer --pod-security",
 			Message: fmt.Sprintf("enforces the Pod Security Standard %s: %s", r.PodSecurity, why)}
 	}
+
 	for i := range pod.Spec.Volumes {
 		// The admission policy spillway-tenant-pods leaves hostPath to Pod Security.
 		if v := &pod.Spec.Volumes[i]; r.Volumes == v1alpha1.TenantVolumesPortable && NeedsNode(v) && v.HostPath == nil && v.CSI == nil {
@@ -57,10 +58,12 @@ func PodSecurityViolations(level string, pod *corev1.Pod) string {
 	if err != nil {
 		return ""
 	}
+
 	e, err := evaluator()
 	if err != nil {
 		return ""
 	}
+
 	result := securitypolicy.AggregateCheckResults(
 		e.EvaluatePod(security.LevelVersion{Level: enforced, Version: security.LatestVersion()}, &pod.ObjectMeta, &pod.Spec))
 	if result.Allowed {

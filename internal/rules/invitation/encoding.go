@@ -45,10 +45,12 @@ func decode(kind string, text []byte, into any) error {
 	if len(text) > MaxSize {
 		return fmt.Errorf("the input has more than %d KiB, so it is no %s", MaxSize>>10, kind)
 	}
+
 	body, err := findBody(kind, string(slices.DeleteFunc(bytes.Clone(text), isForeign)))
 	if err != nil {
 		return err
 	}
+
 	payload := body[:len(body)-checksumLength]
 	sum := body[len(body)-checksumLength:]
 	data, err := base64.RawURLEncoding.DecodeString(payload)
@@ -79,6 +81,7 @@ func findBody(kind, input string) (string, error) {
 	case len(parts) > 2:
 		return "", fmt.Errorf("the input has %d %ss instead of one", len(parts)-1, kind)
 	}
+
 	fields := strings.SplitN("v"+parts[1], ".", 3)
 	if len(fields) < 3 {
 		return "", fmt.Errorf("the %s is damaged or truncated: its header is incomplete", kind)
@@ -86,6 +89,7 @@ func findBody(kind, input string) (string, error) {
 	if fields[0] != version {
 		return "", fmt.Errorf("the %s is damaged, or needs a newer version of Spillway: its format is not %s", kind, version)
 	}
+
 	length, err := strconv.Atoi(fields[1])
 	switch body := fields[2]; {
 	case err != nil || length <= checksumLength:

@@ -33,6 +33,7 @@ func TestDecode_Pasted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, input := range map[string]string{
 		"as printed":             text + "\n",
 		"wrapped":                wrap(text, "\n"),
@@ -62,6 +63,7 @@ func TestDecode_Refused(t *testing.T) {
 		edit(i)
 		return i.Encode()
 	}
+
 	for name, row := range map[string]struct{ input, want string }{
 		"empty":            {" \n", "is empty"},
 		"other text":       {"hello", "is no invitation"},
@@ -91,6 +93,7 @@ func TestDecode_EveryChangeAndTruncation(t *testing.T) {
 				inputs = append(inputs, text[:i]+string(c)+text[i+1:])
 			}
 		}
+
 		for _, input := range inputs {
 			if _, err := Decode([]byte(input)); err == nil {
 				t.Errorf("accepted %q", input)

@@ -58,6 +58,7 @@ func LabelDigests(nodes []map[string]string) []string {
 			}
 		}
 	}
+
 	delete(values, corev1.LabelHostname)
 	var keys, pairs []string
 	for _, key := range slices.Sorted(maps.Keys(values)) {
@@ -68,6 +69,7 @@ func LabelDigests(nodes []map[string]string) []string {
 			}
 		}
 	}
+
 	all := append(keys, pairs...)
 	return slices.Sorted(slices.Values(all[:min(len(all), MaxLabelDigests)]))
 }

@@ -69,6 +69,7 @@ func MergeTaints(existing, owned, desired []corev1.Taint) (taints []corev1.Taint
 	taints = slices.DeleteFunc(slices.Clone(existing), func(t corev1.Taint) bool {
 		return isOwned(t) && !slices.Contains(desired, t)
 	})
+
 	var entries []string
 	for _, want := range desired {
 		switch i := slices.IndexFunc(taints, func(t corev1.Taint) bool { return t.MatchTaint(&want) }); {
@@ -81,5 +82,6 @@ func MergeTaints(existing, owned, desired []corev1.Taint) (taints []corev1.Taint
 			entries = append(entries, strings.TrimSuffix(want.Key+"="+want.Value, "="))
 		}
 	}
+
 	return taints, strings.Join(entries, ",")
 }

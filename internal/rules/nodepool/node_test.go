@@ -31,6 +31,7 @@ func TestNodeOf(t *testing.T) {
 		},
 		Status: corev1.NodeStatus{Capacity: resources("pods=10"), Allocatable: resources("pods=11")},
 	})
+
 	want := Node{
 		Name: "far.gpu", Pool: "gpu", Labels: map[string]string{v1alpha1.LabelPool: "gpu"}, LabelsKnown: true,
 		Taints: parseTaints("spillway.dev/pool=gpu nvidia.com/gpu"), Offer: resources("pods=10"), Info: exampleInfo(),

@@ -30,6 +30,7 @@ func TestSizeLabels(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("labels (-want +got):\n%s", diff)
 	}
+
 	got["team"] = "a"
 	if diff := cmp.Diff(map[string]string{"team": "a"}, WithoutSizeLabels(got)); diff != "" || len(got) != 4 {
 		t.Errorf("the argument has %d labels left; the result (-want +got):\n%s", len(got), diff)

@@ -52,6 +52,7 @@ func parse(pod *corev1.Pod, terms []corev1.PodAffinityTerm) (out Terms) {
 		}
 		out = append(out, term)
 	}
+
 	return out
 }
 

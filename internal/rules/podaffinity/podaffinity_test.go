@@ -14,6 +14,7 @@ func TestMatchAll(t *testing.T) {
 	}
 	cache := selecting("app", "cache")
 	type terms = []corev1.PodAffinityTerm
+
 	for name, row := range map[string]struct {
 		terms     terms
 		namespace string

@@ -36,6 +36,7 @@ func checkEndpoints(in Input) (out []Finding) {
 	if in.Peering.Spec.Borrow == nil || v1alpha1.TunnelModeOf(in.Peering.Spec.Tunnel) == v1alpha1.TunnelModeExternal {
 		return nil // Spillway does not know the routes
 	}
+
 	pattern := regexp.MustCompile(`(\[[0-9a-fA-F:]+\]|[\w-]+(?:\.[\w-]+)+)\.?(?::(\d{1,5})\b)?(/\d{1,3}\b)?`)
 	seen := map[any]bool{}
 	for _, s := range settings(in) {
@@ -45,6 +46,7 @@ func checkEndpoints(in Input) (out []Finding) {
 			if s.secret {
 				key = f
 			}
+
 			if lacks && !seen[key] {
 				out = append(out, f)
 				seen[key] = true
@@ -54,6 +56,7 @@ func checkEndpoints(in Input) (out []Finding) {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -68,6 +71,7 @@ func settings(in Input) (out []setting) {
 			out = append(out, setting{text: text, where: "command of container " + c.Name})
 		}
 	}
+
 	for _, r := range translate.ListReferences(&in.Pod.Spec) {
 		kind := "ConfigMap"
 		data := in.ConfigMaps[r.Name]
@@ -79,6 +83,7 @@ func settings(in Input) (out []setting) {
 			out = append(out, setting{data[key], fmt.Sprintf("%s %s, key %s", kind, r.Name, key), r.Secret})
 		}
 	}
+
 	out = slices.DeleteFunc(out, func(s setting) bool { return strings.HasSuffix(strings.ToLower(s.where), " no_proxy") })
 	for _, svc := range in.Services {
 		if svc.Spec.Type == corev1.ServiceTypeExternalName && slices.ContainsFunc(out, func(s setting) bool { return strings.Contains(s.text, svc.Name) }) {
@@ -96,6 +101,7 @@ func endpointsIn(pattern *regexp.Regexp, text string) (out []endpoint) {
 		if m[4] >= 0 {
 			e.port, _ = strconv.Atoi(text[m[4]:m[5]]) // the pattern has only digits
 		}
+
 		before := strings.TrimRight(text[:m[0]], ` "'`)
 		after := strings.TrimLeft(text[m[1]:], ` "'`)
 		inURL := strings.HasSuffix(before, "//") || strings.HasSuffix(before, "@")
@@ -105,6 +111,7 @@ func endpointsIn(pattern *regexp.Regexp, text string) (out []endpoint) {
 		} else if strings.HasSuffix(before, "https://") {
 			e.port = cmp.Or(e.port, 443)
 		}
+
 		_, err := netip.ParseAddr(e.host)
 		isCIDR := m[6] >= 0 && m[4] < 0 && !inURL
 		isHost := err == nil || e.port > 0 || inURL || isValue
@@ -112,6 +119,7 @@ func endpointsIn(pattern *regexp.Regexp, text string) (out []endpoint) {
 			out = append(out, e)
 		}
 	}
+
 	return out
 }
 
@@ -122,6 +130,7 @@ func checkEndpoint(in Input, e endpoint, s setting) (Finding, bool) {
 	if e.port > 0 && !s.secret {
 		port = strconv.Itoa(e.port)
 	}
+
 	if addr, err := netip.ParseAddr(e.host); err == nil {
 		what := e.host
 		cidr := netip.PrefixFrom(addr, addr.BitLen()).String()
@@ -131,10 +140,12 @@ func checkEndpoint(in Input, e endpoint, s setting) (Finding, bool) {
 		} else if e.port > 0 {
 			what = netip.AddrPortFrom(addr, uint16(e.port)).String()
 		}
+
 		return Finding{ReasonPrivateAddress, fmt.Sprintf("references %s (%s), which pods in %s do not reach", what, s.where, peer),
 				fmt.Sprintf("run spillway peer or join again with --home-network %s:%s", cidr, port)},
 			translate.Private(addr) && !isInCluster(in, addr) && !isDeclared(in.Peering.Spec.Borrow.Networks, addr, e.port)
 	}
+
 	what := e.host
 	zone := privateZone(e.host)
 	lacks := zone != "" && !slices.ContainsFunc(in.Peering.Spec.Borrow.DNSZones, func(z string) bool { return strings.HasSuffix("."+e.host, "."+z) })
@@ -142,6 +153,7 @@ func checkEndpoint(in Input, e endpoint, s setting) (Finding, bool) {
 		what = "a private DNS name"
 		zone = "ZONE"
 	}
+
 	return Finding{ReasonPrivateName, fmt.Sprintf("references %s (%s), which pods in %s do not resolve", what, s.where, peer),
 		fmt.Sprintf("run spillway peer or join again with --home-dns-zone %s, and with --home-network CIDR:%s for its address", zone, port)}, lacks
 }
@@ -176,11 +188,13 @@ func privateZone(host string) string {
 	isPrivate := func(label string) bool {
 		return slices.Contains([]string{"internal", "corp", "lan", "intranet", "intra", "private", "localdomain"}, label)
 	}
+
 	for _, suffix := range []string{"cluster.local", "clusterset.local", "svc", "google.internal", "docker.internal", "localhost.localdomain"} {
 		if strings.HasSuffix("."+host, "."+suffix) {
 			return ""
 		}
 	}
+
 	last := len(labels) - 1
 	switch {
 	case last < 1, slices.Contains([]string{"com", "org", "net", "io", "java"}, labels[0]): // a package name
@@ -192,5 +206,6 @@ func privateZone(host string) string {
 	case last > 2 && isPrivate(labels[last-2]) && labels[last-1] != "svc": // db.corp.example.com
 		return strings.Join(labels[last-2:], ".")
 	}
+
 	return ""
 }

@@ -26,11 +26,13 @@ func checkHostname(in Input) []Finding {
 	canOverride := slices.ContainsFunc(in.Nodes, func(n *corev1.Node) bool {
 		return n.Labels[v1alpha1.LabelPeer] == in.Peering.Name && SupportsHostnameOverride(n.Annotations[v1alpha1.AnnotationPeerVersion])
 	})
+
 	hasGeneratedFQDN := spec.Subdomain != "" && !spec.HostNetwork && spec.HostnameOverride == nil
 	getsOverride := canOverride && spec.SetHostnameAsFQDN != nil && *spec.SetHostnameAsFQDN
 	if !hasGeneratedFQDN || names == "" || getsOverride {
 		return nil
 	}
+
 	var remedy string
 	switch {
 	case in.Namespace == metav1.NamespaceDefault: // no provider gives that name to a tenant
@@ -42,9 +44,11 @@ func checkHostname(in Input) []Finding {
 	default:
 		return nil
 	}
+
 	if canOverride {
 		remedy += ", or set setHostnameAsFQDN"
 	}
+
 	return []Finding{{ReasonHostname,
 		fmt.Sprintf("gets a name with the tenant namespace from hostname -f in %s, which does not resolve at home", in.Peering.Name),
 		"if it advertises that name, " + remedy}}

@@ -39,6 +39,7 @@ func CheckIdentity(pod *corev1.Pod, account *corev1.ServiceAccount) []Finding {
 			source = fmt.Sprintf("%s of ServiceAccount %s", a[0], account.Name)
 		}
 	}
+
 	switch {
 	case source != "":
 	case pod.Annotations["iam.amazonaws.com/role"] != "":
@@ -50,6 +51,7 @@ func CheckIdentity(pod *corev1.Pod, account *corev1.ServiceAccount) []Finding {
 	default:
 		return nil
 	}
+
 	return []Finding{{ReasonCloudIdentity,
 		fmt.Sprintf("loses its cloud role (%s) in a peer, where it runs as the ServiceAccount default", source),
 		"let the cloud trust this cluster's issuer, and mount a token for the cloud's audience (docs/guides/cloud-identity.md)"}}

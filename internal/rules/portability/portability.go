@@ -72,11 +72,13 @@ func aliasedPodCIDR(p *v1alpha1.Peering) string {
 	if p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil || p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return ""
 	}
+
 	find := func(ranges []v1alpha1.NetworkRange, aliases []v1alpha1.Alias) string {
 		kind := v1alpha1.RangePods
 		if !slices.ContainsFunc(ranges, func(r v1alpha1.NetworkRange) bool { return r.Kind == kind }) {
 			kind = v1alpha1.RangeNodes // a flat network
 		}
+
 		for _, a := range aliases {
 			if a.Range != a.As && slices.Contains(ranges, v1alpha1.NetworkRange{CIDR: a.Range, Kind: kind}) {
 				return a.Range

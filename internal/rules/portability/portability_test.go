@@ -74,6 +74,7 @@ func TestCheck_Others(t *testing.T) {
 				Annotations: map[string]string{v1alpha1.AnnotationPeerVersion: peerVersion}}}}
 		}
 	}
+
 	token := []corev1.Volume{{VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
 		Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Audience: "sts.amazonaws.com"}}},
 	}}}}

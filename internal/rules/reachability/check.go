@@ -84,6 +84,7 @@ func Summarize(findings []Finding) string {
 			parts = append(parts, fmt.Sprintf("%s (%s)", f.Problem, f.Remedy))
 		}
 	}
+
 	if more := len(findings) - len(listed); more > 0 {
 		parts = append(parts, fmt.Sprintf("and %d more", more))
 	}

@@ -42,6 +42,7 @@ func expect(t *testing.T, api reachabilitytest.API, gate, want string) *reachabi
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Labels: map[string]string{"app": "web"}},
 		Spec: corev1.PodSpec{ReadinessGates: []corev1.PodReadinessGate{{ConditionType: corev1.PodConditionType(gate)}}}}
 	got := s.Check([]*corev1.Pod{pod, pod}, []string{"west"})
@@ -58,6 +59,7 @@ func TestCheck_LoadBalancers(t *testing.T) {
 		albIP      = "alb.ingress.kubernetes.io/target-type: ip"
 		aws        = "service.beta.kubernetes.io/aws-load-balancer-"
 	)
+
 	ingress := func(class, annotations string) string {
 		return object("networking.k8s.io/v1", "Ingress", "shop", annotations,
 			"ingressClassName: '"+class+"', rules: [{http: {paths: [{backend: {service: {name: web}}}]}}]")
@@ -217,6 +219,7 @@ func TestLoad_LimitsListSize(t *testing.T) {
 		fmt.Fprint(w, `{"metadata":{"continue":"more"}}`, strings.Repeat(" ", 1<<20))
 	}))
 	defer server.Close()
+
 	s, err := reachability.Load(t.Context(),
 		discovery.NewDiscoveryClientForConfigOrDie(&rest.Config{Host: server.URL}).RESTClient(), "shop")
 	if err != nil || !strings.HasSuffix(s.Incomplete(), "services") {

@@ -44,6 +44,7 @@ func Load(ctx context.Context, client rest.Interface, namespaces ...string) (*Sn
 	if l.err != nil {
 		return nil, l.err
 	}
+
 	slices.Sort(s.skipped)
 	s.skipped = slices.Compact(s.skipped)
 	return s, nil
@@ -69,11 +70,13 @@ func (l *loader) loadLoadBalancers(ctx context.Context) {
 		}
 		s.addIngress(ing, controllers)
 	}))
+
 	for _, api := range []string{"/apis/elbv2.k8s.aws/v1beta1", "/apis/eks.amazonaws.com/v1"} {
 		if l.discover(ctx, api)["targetgroupbindings"] {
 			l.listNamespaces(ctx, api, "targetgroupbindings", decode(s.addTargetGroupBinding))
 		}
 	}
+
 	served := l.discover(ctx, gatewayAPI)
 	for _, resource := range []string{"httproutes", "grpcroutes"} {
 		if served[resource] {
@@ -88,6 +91,7 @@ func (l *loader) loadPolicies(ctx context.Context) {
 	if !served["ciliumnodes"] {
 		return
 	}
+
 	l.listAll(ctx, networkingAPI, "networkpolicies", decode(s.addNetworkPolicy))
 	if served["ciliumnetworkpolicies"] {
 		l.listAll(ctx, ciliumAPI, "ciliumnetworkpolicies", decode(s.addCiliumPolicy))
@@ -98,6 +102,7 @@ func (l *loader) loadPolicies(ctx context.Context) {
 	if len(s.labelRules) == 0 {
 		return
 	}
+
 	l.list(ctx, "/apis/"+v1alpha1.GroupVersion.String(), "peerings", decode(s.addPeering))
 	for _, name := range l.namespaces {
 		var namespace corev1.Namespace
@@ -155,13 +160,16 @@ func (l *loader) list(ctx context.Context, prefix, resource string, visit visito
 			Items    []json.RawMessage
 		}
 		size, ok := l.get(ctx, l.client.Get().AbsPath(prefix, resource).Param("limit", pageSize).Param("continue", token), remaining, &page)
+
 		complete := ok
 		for _, item := range page.Items {
 			complete = visit(item) && complete
 		}
+
 		if !complete {
 			l.snapshot.skipped = append(l.snapshot.skipped, resource)
 		}
+
 		token = page.Metadata.Continue
 		remaining = remaining - size
 		if !ok || token == "" {
@@ -176,14 +184,17 @@ func (l *loader) get(ctx context.Context, request *rest.Request, limit int64, in
 	if l.err != nil {
 		return 0, false
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	var data []byte
 	body, err := request.SetHeader("Accept", runtime.ContentTypeJSON).Stream(ctx)
 	if err == nil {
 		defer body.Close()
 		data, err = io.ReadAll(io.LimitReader(body, limit+1))
 	}
+
 	size = int64(len(data))
 	switch {
 	case apierrors.IsNotFound(err):
@@ -196,5 +207,6 @@ func (l *loader) get(ctx context.Context, request *rest.Request, limit int64, in
 	if err != nil {
 		l.err = fmt.Errorf("get %s: %w", request.URL().Path, err)
 	}
+
 	return size, err == nil
 }

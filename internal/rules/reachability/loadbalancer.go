@@ -65,9 +65,11 @@ func (s *Snapshot) checkLoadBalancers(pod *corev1.Pod) []Finding {
 			ingressNEG = ingressNEG || svc.ingressNEG
 		}
 	}
+
 	if len(findings) > 0 {
 		return findings
 	}
+
 	for _, gate := range pod.Spec.ReadinessGates {
 		name := string(gate.ConditionType)
 		// If a Service has GKE's annotation, its status and its Ingresses have already shown that no load balancer uses
@@ -78,6 +80,7 @@ func (s *Snapshot) checkLoadBalancers(pod *corev1.Pod) []Finding {
 				Remedy: loadBalancerRemedy + ", then restart the pods"}}
 		}
 	}
+
 	return nil
 }
 
@@ -91,14 +94,17 @@ func (s *Snapshot) addService(svc *corev1.Service) {
 	if len(svc.Spec.Selector) == 0 {
 		return
 	}
+
 	var neg struct {
 		Ingress      bool                `json:"ingress"`
 		ExposedPorts map[string]struct{} `json:"exposed_ports"`
 		Groups       map[string]string   `json:"network_endpoint_groups"`
 	}
+
 	for _, key := range []string{gkeNEGAnnotation, gkeNEGStatusAnnotation} {
 		_ = json.Unmarshal([]byte(svc.Annotations[key]), &neg) // GKE creates no group from a missing or invalid annotation
 	}
+
 	delete(neg.Groups, "0") // the group of a layer 4 load balancer has no port, and holds nodes
 	switch {
 	case len(neg.ExposedPorts)+len(neg.Groups) > 0:
@@ -108,6 +114,7 @@ func (s *Snapshot) addService(svc *corev1.Service) {
 			(svc.Annotations[awsTypeAnnotation] == "external" || svc.Spec.LoadBalancerClass != nil):
 		s.addLoadBalancer(svc.Namespace, svc.Name, "an AWS Network Load Balancer")
 	}
+
 	s.services[svc.Namespace] = append(s.services[svc.Namespace],
 		service{name: svc.Name, selector: labels.SelectorFromSet(svc.Spec.Selector),
 			ingressNEG: neg.Ingress, albTargetType: svc.Annotations[awsALBTargetTypeAnnotation]})
@@ -139,6 +146,7 @@ func ingressBackends(ing *networkingv1.Ingress) sets.Set[string] {
 			names.Insert(backend.Service.Name)
 		}
 	}
+
 	add(ing.Spec.DefaultBackend)
 	for _, rule := range ing.Spec.Rules {
 		if rule.HTTP != nil {
@@ -184,6 +192,7 @@ func (s *Snapshot) addRoute(r *route) {
 		!slices.Contains(r.Status.Parents, routeParent{azureContainersController}) {
 		return
 	}
+
 	via := "the cloud load balancer of " + objectName(r.Kind, &r.Metadata)
 	for _, rule := range r.Spec.Rules {
 		for _, backend := range rule.BackendRefs {

@@ -19,9 +19,11 @@ func (s *Snapshot) addNetworkPolicy(p *networkingv1.NetworkPolicy) {
 			r.ports = append(r.ports,
 				port{string(ptr.Deref(from.Protocol, corev1.ProtocolTCP)), from.Port.String(), ptr.Deref(from.EndPort, 0)})
 		}
+
 		if len(peers) == 0 {
 			r.blocks = allAddresses()
 		}
+
 		for _, peer := range peers {
 			pods := newSelector(peer.PodSelector, "")
 			switch {
@@ -35,10 +37,12 @@ func (s *Snapshot) addNetworkPolicy(p *networkingv1.NetworkPolicy) {
 		}
 		s.addRule(r)
 	}
+
 	// Some versions of Cilium enforce rules even if policyTypes omits their direction.
 	for _, r := range p.Spec.Ingress {
 		add(ingress, r.From, r.Ports)
 	}
+
 	for _, r := range p.Spec.Egress {
 		add(egress, r.To, r.Ports)
 	}
@@ -72,6 +76,7 @@ func (s *Snapshot) addCiliumPolicy(p *ciliumPolicy) {
 		if spec.EndpointSelector == nil {
 			continue
 		}
+
 		subject := newSelector(spec.EndpointSelector, "").key()
 		for direction, rules := range map[string][]ciliumRule{ingress: spec.Ingress, egress: spec.Egress} {
 			for _, r := range rules {
@@ -88,9 +93,11 @@ func (c ciliumRule) convert(policy string, scope ruleScope) rule {
 	for _, to := range c.ToPorts {
 		r.ports = append(r.ports, to.Ports...)
 	}
+
 	for _, cidr := range slices.Concat(c.FromCIDR, c.ToCIDR) {
 		r.blocks = append(r.blocks, ipBlock{CIDR: cidr})
 	}
+
 	for _, entity := range slices.Concat(c.FromEntities, c.ToEntities) {
 		switch entity {
 		case "all", "world":
@@ -99,6 +106,7 @@ func (c ciliumRule) convert(policy string, scope ruleScope) rule {
 			r.selectors = append(r.selectors, selector{})
 		}
 	}
+
 	for _, endpoints := range slices.Concat(c.FromEndpoints, c.ToEndpoints) {
 		r.selectors = append(r.selectors, endpointSelector(&endpoints, scope.namespace))
 	}

@@ -72,10 +72,12 @@ func newSelector(from *metav1.LabelSelector, keyPrefix string) selector {
 	if from == nil {
 		return nil
 	}
+
 	s := selector(slices.Clone(from.MatchExpressions))
 	for _, key := range slices.Sorted(maps.Keys(from.MatchLabels)) {
 		s = s.with(key, from.MatchLabels[key])
 	}
+
 	for i := range s {
 		s[i].Key = keyPrefix + strings.TrimPrefix(strings.TrimPrefix(s[i].Key, "k8s:"), "any:")
 	}
@@ -121,6 +123,7 @@ func (s *Snapshot) addPeering(p *v1alpha1.Peering) {
 	if tunnel == nil || tunnel.Remote == nil {
 		return
 	}
+
 	for _, r := range tunnel.Remote.Ranges {
 		if i := slices.IndexFunc(tunnel.Aliases, func(a v1alpha1.Alias) bool { return a.Range == r.CIDR }); i >= 0 {
 			r.CIDR = tunnel.Aliases[i].As
@@ -150,18 +153,22 @@ func (s *Snapshot) checkPolicies(pods []*corev1.Pod, peers []string) []Finding {
 	if len(s.labelRules) == 0 {
 		return nil
 	}
+
 	var identities []map[string]string
 	for _, pod := range pods {
 		identities = append(identities, s.identity(pod))
 	}
+
 	var cidrs []netip.Prefix
 	for _, peer := range peers {
 		cidrs = append(cidrs, s.podCIDRs[peer]...)
 	}
+
 	remedy := "Cilium does not match pods in a peer by labels: also allow the peer's pod CIDRs"
 	if len(cidrs) > 0 && len(cidrs) <= maxListed {
 		remedy += fmt.Sprintf(" %v", cidrs)
 	}
+
 	var findings []Finding
 	for _, r := range s.labelRules {
 		if f, ok := r.finding(identities); ok && !s.allowsCIDRs(r, cidrs) {
@@ -184,10 +191,12 @@ func (r rule) finding(identities []map[string]string) (Finding, bool) {
 		}
 		allPods = true
 	}
+
 	onlyDNS := len(r.ports) > 0 && !slices.ContainsFunc(r.ports, func(p port) bool { return p.Port != "53" || p.EndPort != 0 })
 	if !allPods || (onlyDNS && r.direction == egress) {
 		return Finding{}, false
 	}
+
 	// Many add-ons open their metrics ports to all namespaces. That must not block every Migration of the cluster.
 	related := r.namespace == "" ||
 		slices.ContainsFunc(identities, func(id map[string]string) bool { return id[namespaceLabel] == r.namespace })
@@ -212,6 +221,7 @@ func (s *Snapshot) allowsCIDRs(r rule, cidrs []netip.Prefix) bool {
 			}
 		}
 	}
+
 	return false
 }
 

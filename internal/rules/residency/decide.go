@@ -81,6 +81,7 @@ func Decide(g Grant, o Object) Action {
 	if g.Rule.Mistyped && o.HasVolume {
 		g.Rule = Rule{} // the pod can run nowhere else
 	}
+
 	granted := g.covers(o) && !o.Disabled && g.Rule.Verdict != Excluded
 	certain := g.Rule.Verdict == Allowed && !g.Uncertain
 	restricted := g.Rule.Verdict != Allowed || o.Disabled
@@ -96,6 +97,7 @@ func Decide(g Grant, o Object) Action {
 	case granted || o.InUse || o.Kind == PersistentVolumeClaim:
 		return Retain
 	}
+
 	return Remove
 }
 

@@ -61,6 +61,7 @@ func (in Inventory) Encode() ([]byte, error) {
 			keep[i] = size <= maxInventoryBytes
 		}
 	}
+
 	out := Inventory{ChangedAt: in.ChangedAt, Namespaces: []NamespaceInventory{}, Omitted: in.Omitted}
 	for i, ns := range in.Namespaces {
 		if keep[i] {

@@ -14,6 +14,7 @@ func TestDisabled_UnknownValuesStayAtHome(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	check := func(set labels.Set, want bool) {
 		got := Disabled(&metav1.ObjectMeta{Labels: set})
 		selected := selector.Matches(set)
@@ -21,6 +22,7 @@ func TestDisabled_UnknownValuesStayAtHome(t *testing.T) {
 			t.Errorf("labels %v: Disabled is %v and the selector matches %v, want %v", set, got, selected, want)
 		}
 	}
+
 	check(nil, false)
 	for value, want := range map[string]bool{"disabled": true, "Disabled": true, "disable": true, "false": true,
 		"": true, "enabled": false, "services": false} {
@@ -37,6 +39,7 @@ func TestCheck_MistypedLabel(t *testing.T) {
 			if rule.Verdict != want {
 				t.Errorf("%q: got %+v, want verdict %d", value, rule, want)
 			}
+
 			g := Grant{Rule: rule, Pods: true}
 			if got := Decide(g, Object{Kind: Secret, Wanted: true}); want == Invalid && got != Retain {
 				t.Errorf("%q: a Secret has action %d, want Retain", value, got)
@@ -44,6 +47,7 @@ func TestCheck_MistypedLabel(t *testing.T) {
 			if got := Decide(g, Object{Kind: Pod, Wanted: true, HasVolume: true}); got != Sync {
 				t.Errorf("%q: a pod whose volume is in the peer has action %d, want Sync", value, got)
 			}
+
 			ns.Annotations = map[string]string{Annotation: "region=us"}
 			if rule := Check(ns, eu); rule.Verdict != Excluded || rule.Mistyped {
 				t.Errorf("%q: the label weakens the selector: %+v", value, rule)

@@ -33,6 +33,7 @@ func Lint(kind Kind, o metav1.Object) (mistakes []Mistake) {
 		o.GetNamespace() == v1alpha1.SystemNamespace || (kind == Namespace && o.GetName() == v1alpha1.AgentNamespace) {
 		return nil
 	}
+
 	disable := v1alpha1.LabelOffload + "=" + v1alpha1.OffloadDisabled
 	knownLabels := []string{v1alpha1.LabelOffload, v1alpha1.LabelBench, v1alpha1.LabelHandover, v1alpha1.LabelHandoverLink}
 	knownAnnotations := []string{v1alpha1.AnnotationHandoverSource}
@@ -44,10 +45,12 @@ func Lint(kind Kind, o metav1.Object) (mistakes []Mistake) {
 		effect = "nothing new goes to any peer"
 		usage = "restrictions are the label " + v1alpha1.LabelOffload + " and the annotation " + Annotation
 	}
+
 	if IsMistyped(o) {
 		mistakes = append(mistakes, Mistake{fmt.Sprintf("its label %s has the unknown value %q, so %s; the values are enabled, disabled and services",
 			v1alpha1.LabelOffload, labels[v1alpha1.LabelOffload], effect), "label", "--overwrite " + disable})
 	}
+
 	check := func(noun, verb string, have map[string]string, known []string) {
 		for _, key := range slices.Sorted(maps.Keys(have)) {
 			if ourPrefix().MatchString(key) && !slices.Contains(known, key) {
@@ -55,6 +58,7 @@ func Lint(kind Kind, o metav1.Object) (mistakes []Mistake) {
 			}
 		}
 	}
+
 	check("label", "label", labels, knownLabels)
 	check("annotation", "annotate", annotations, knownAnnotations)
 	return mistakes
@@ -65,10 +69,12 @@ func Describe(namespace metav1.Object) string {
 	if Check(namespace, &metav1.ObjectMeta{}).Verdict == Invalid {
 		return "invalid: nothing new leaves"
 	}
+
 	peers := "any peer"
 	if selector, found := namespace.GetAnnotations()[Annotation]; found {
 		peers = "peers with " + strings.TrimSpace(selector)
 	}
+
 	switch namespace.GetLabels()[v1alpha1.LabelOffload] {
 	case v1alpha1.OffloadDisabled:
 		return "no peer"

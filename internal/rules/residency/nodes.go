@@ -16,6 +16,7 @@ func VirtualNodes(p *v1alpha1.Peering) sets.Set[string] {
 			names.Insert(v1alpha1.PoolNodeOf(p.Name, borrow, pool.Name))
 		}
 	}
+
 	for _, node := range p.Status.Nodes {
 		names.Insert(node.Name)
 	}

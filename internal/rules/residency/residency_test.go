@@ -16,6 +16,7 @@ func TestCheck(t *testing.T) {
 	if got := Check(&metav1.ObjectMeta{Name: "shop"}, peering); got != (Rule{}) {
 		t.Errorf("without the annotation: %+v", got)
 	}
+
 	for selector, want := range map[string]Verdict{
 		"region=eu": Allowed, " region == eu , example.com/tier in (gold, silver)": Allowed, "!public": Allowed,
 		"region notin (us)": Allowed,
@@ -43,6 +44,7 @@ func TestPattern_IsASubsetOfLabelSelectors(t *testing.T) {
 		for range 1 + random.IntN(8) {
 			selector += tokens[random.IntN(len(tokens))]
 		}
+
 		if pattern().MatchString(selector) {
 			matched++
 			if _, err := labels.Parse(selector); err != nil {
@@ -50,6 +52,7 @@ func TestPattern_IsASubsetOfLabelSelectors(t *testing.T) {
 			}
 		}
 	}
+
 	if matched < 1000 {
 		t.Errorf("only %d selectors matched", matched)
 	}
@@ -65,6 +68,7 @@ func TestDecide(t *testing.T) {
 		invalid   = Grant{Pods: true, All: all.All, Rule: Rule{Verdict: Invalid}}
 		uncertain = Grant{Pods: true, Uncertain: true}
 	)
+
 	for name, row := range map[string]struct {
 		grant  Grant
 		object Object
@@ -115,11 +119,13 @@ func TestInventory_FitsIntoAConfigMap(t *testing.T) {
 		in.Namespaces = append(in.Namespaces,
 			NamespaceInventory{Namespace: fmt.Sprint("shop-", i), Objects: map[Kind]int{Pod: 1, Secret: 2}})
 	}
+
 	in.Namespaces[namespaces-1].Violations = []Violation{{Kind: Pod, Count: 1}}
 	encoded, err := in.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var out Inventory
 	if err := json.Unmarshal(encoded, &out); err != nil {
 		t.Fatal(err)

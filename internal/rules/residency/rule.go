@@ -77,6 +77,7 @@ func Check(namespace, peering metav1.Object) Rule {
 				namespace.GetName(), peering.GetName(), Annotation, text)}
 		}
 	}
+
 	if IsMistyped(namespace) {
 		return Rule{Verdict: Invalid, Mistyped: true, Message: fmt.Sprintf(
 			"label %s of namespace %s has the unknown value %q, so nothing new goes to any peer: use enabled, disabled or services",

@@ -45,11 +45,13 @@ func UntransferablePVC(pvc *corev1.PersistentVolumeClaim) string {
 	if mode := pvc.Spec.VolumeMode; mode != nil && *mode == corev1.PersistentVolumeBlock {
 		return "it has volumeMode Block, and only file systems are copied: move its data by other means"
 	}
+
 	for _, mode := range pvc.Spec.AccessModes {
 		if mode == corev1.ReadWriteMany || mode == corev1.ReadOnlyMany {
 			return fmt.Sprintf("it has the access mode %s, so it may have users that cannot be stopped: move its data by other means", mode)
 		}
 	}
+
 	if slices.ContainsFunc(pvc.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind == "Pod" }) {
 		return "it belongs to a pod, and is deleted with it: wait until it is gone, or use a PVC that outlives the pod"
 	}
@@ -91,9 +93,11 @@ func (c checker) checkTransferred(pvc *corev1.PersistentVolumeClaim, pv metav1.O
 		v.Transfer = name
 		return v, true
 	}
+
 	if pv == nil {
 		return Verdict{}, false
 	}
+
 	name := pv.GetAnnotations()[v1alpha1.AnnotationTransferredBy]
 	peer := pv.GetLabels()[v1alpha1.LabelPeer]
 	_, redirected := pvc.Annotations[v1alpha1.AnnotationOriginalClass]
@@ -109,6 +113,7 @@ func (c checker) checkTransferred(pvc *corev1.PersistentVolumeClaim, pv metav1.O
 	default:
 		return Verdict{}, false
 	}
+
 	v.Peer = peer
 	v.Transfer = name
 	v.Migrated = true

@@ -15,6 +15,7 @@ func TestCheck_Transfers(t *testing.T) {
 	annotate := func(key string) change {
 		return func(_ *Snapshot, pvc *corev1.PersistentVolumeClaim) { pvc.Annotations = map[string]string{key: "t"} }
 	}
+
 	swapIn := func(peer string) change {
 		return func(s *Snapshot, pvc *corev1.PersistentVolumeClaim) {
 			pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: pvc.Spec.VolumeName,
@@ -25,6 +26,7 @@ func TestCheck_Transfers(t *testing.T) {
 			s.PVs = append([]*corev1.PersistentVolume{pv}, s.PVs...)
 		}
 	}
+
 	during := func(phase v1alpha1.TransferPhase) change {
 		return func(s *Snapshot, pvc *corev1.PersistentVolumeClaim) {
 			transfer := &v1alpha1.VolumeTransfer{ObjectMeta: metav1.ObjectMeta{Name: "t"},
@@ -33,6 +35,7 @@ func TestCheck_Transfers(t *testing.T) {
 			s.VolumeTransfers = append(s.VolumeTransfers, transfer)
 		}
 	}
+
 	lost := func(_ *Snapshot, pvc *corev1.PersistentVolumeClaim) { pvc.Status.Phase = corev1.ClaimLost }
 	recreated := func(_ *Snapshot, pvc *corev1.PersistentVolumeClaim) { pvc.UID = "other" }
 	hold := annotate(v1alpha1.AnnotationTransferHold)
@@ -64,6 +67,7 @@ func TestCheck_Transfers(t *testing.T) {
 			for _, change := range row.changes {
 				change(s, pvc)
 			}
+
 			got := Check(s, podWith(names...))
 			if got.Constraint != row.want || got.Peer != row.peer || got.Migrated != row.migrated {
 				t.Errorf("got %d, peer %q, migrated %t: %s", got.Constraint, got.Peer, got.Migrated, got)

@@ -101,6 +101,7 @@ func (v Verdict) AllowsNode(labels map[string]string) bool {
 		}
 		return len(term.MatchLabelExpressions) > 0
 	}
+
 	for _, terms := range v.Topologies {
 		if !slices.ContainsFunc(terms, matches) {
 			return false
@@ -155,11 +156,13 @@ func Check(l Lister, pod *corev1.Pod) Verdict {
 			migrated = v
 		}
 	}
+
 	if peer, known := out.Place(); migrated.Migrated && known && peer == migrated.Peer {
 		out.Migrated = true
 		out.Since = migrated.Since
 		out.Transfer = migrated.Transfer
 	}
+
 	out.Unbound = unbound
 	for _, pvc := range unbound {
 		if _, class := storageClass(l, pvc); class != nil && len(class.AllowedTopologies) > 0 {
@@ -181,19 +184,23 @@ func checkVolume(l Lister, pod *corev1.Pod, volume *corev1.Volume) (Verdict, *co
 		v.PVC = pvc.Name
 		return v, pvc
 	}
+
 	if volume.Ephemeral == nil || volume.Ephemeral.VolumeClaimTemplate == nil {
 		return Verdict{}, nil
 	}
+
 	pvc, found := l.PVC(pod.Namespace, pod.Name+"-"+volume.Name)
 	if !found || !metav1.IsControlledBy(pvc, pod) {
 		template := volume.Ephemeral.VolumeClaimTemplate
 		pvc = &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: template.Annotations}, Spec: template.Spec}
 	}
+
 	c := checker{l, pod, "the PVC of ephemeral volume " + volume.Name}
 	v := c.check(pvc)
 	if c.notProvisionedReason(pvc) != "" && v.Constraint == CannotFollow {
 		v.Constraint = OrdinaryEphemeral
 	}
+
 	v.PVC = pvc.Name
 	return v, pvc
 }
@@ -222,6 +229,7 @@ func (c checker) check(pvc *corev1.PersistentVolumeClaim) Verdict {
 	if v, transferred := c.checkTransferred(pvc, pv); transferred {
 		return v
 	}
+
 	if bound {
 		switch peer, managed := pv.GetLabels()[v1alpha1.LabelPeer]; {
 		case managed && peer == "":
@@ -232,6 +240,7 @@ func (c checker) check(pvc *corev1.PersistentVolumeClaim) Verdict {
 			return v
 		}
 	}
+
 	switch cause := c.notProvisionedReason(pvc); {
 	case cause != "":
 		return c.cannotFollow(cause)
@@ -240,6 +249,7 @@ func (c checker) check(pvc *corev1.PersistentVolumeClaim) Verdict {
 	case pvc.Spec.VolumeName != "":
 		return c.verdict(Unknown, "waits for PersistentVolume "+pvc.Spec.VolumeName, "create it, or correct spec.volumeName")
 	}
+
 	return c.checkSource(pvc)
 }
 
@@ -275,6 +285,7 @@ func storageClass(l Lister, pvc *corev1.PersistentVolumeClaim) (string, *storage
 	case pvc.Spec.VolumeName == "":
 		name = defaultClass(classes)
 	}
+
 	if i := slices.IndexFunc(classes, func(class *storagev1.StorageClass) bool { return class.Name == name }); i >= 0 {
 		return name, classes[i]
 	}
@@ -304,6 +315,7 @@ func (c checker) checkSource(pvc *corev1.PersistentVolumeClaim) Verdict {
 	if ref == nil {
 		return Verdict{}
 	}
+
 	unsupported := c.verdict(CannotFollow,
 		fmt.Sprintf("has the data source %s %s, from which Spillway cannot provision", ref.Kind, ref.Name),
 		"clone a PVC of class spillway in the same namespace, or use another StorageClass and run the pod at home")
@@ -312,11 +324,13 @@ func (c checker) checkSource(pvc *corev1.PersistentVolumeClaim) Verdict {
 	if !isPVC || inOtherNamespace {
 		return unsupported
 	}
+
 	clone := "is a clone of PVC " + ref.Name
 	source, found := c.lister.PVC(c.pod.Namespace, ref.Name)
 	if !found {
 		return c.verdict(Unknown, clone+", which does not exist", "create the source")
 	}
+
 	pv, bound := c.lister.PV(source.Spec.VolumeName)
 	switch {
 	case bound:
@@ -327,6 +341,7 @@ func (c checker) checkSource(pvc *corev1.PersistentVolumeClaim) Verdict {
 	default:
 		return c.verdict(Unknown, clone+", which has no volume yet", "start a pod that mounts the source")
 	}
+
 	peer, managed := pv.GetLabels()[v1alpha1.LabelPeer]
 	switch {
 	case !managed:
@@ -334,6 +349,7 @@ func (c checker) checkSource(pvc *corev1.PersistentVolumeClaim) Verdict {
 	case peer == "":
 		return c.verdict(CannotFollow, clone+", whose volume is at home", "run the pod at home")
 	}
+
 	v := c.verdict(CloneInPeer, clone+", whose volume is in peer "+peer, "run the pod there")
 	v.Peer = peer
 	return v

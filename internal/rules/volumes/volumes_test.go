@@ -23,6 +23,7 @@ func testSnapshot() *Snapshot {
 	} {
 		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}})
 	}
+
 	spillway := new("spillway")
 	nfs := new("nfs")
 	clone := func(source string) corev1.PersistentVolumeClaimSpec {
@@ -43,6 +44,7 @@ func testSnapshot() *Snapshot {
 	} {
 		s.PVCs = append(s.PVCs, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: spec})
 	}
+
 	return s
 }
 
@@ -123,6 +125,7 @@ func TestCheck_AllowedTopologies(t *testing.T) {
 		{MatchLabelExpressions: []corev1.TopologySelectorLabelRequirement{{Key: v1alpha1.LabelPeer, Values: []string{"east"}}}},
 		{MatchLabelExpressions: []corev1.TopologySelectorLabelRequirement{{Key: "rack", Values: []string{"a", "b"}}}},
 	}
+
 	for _, row := range []struct {
 		pvc, key, value string
 		want            bool
@@ -149,11 +152,13 @@ func TestCheck_Ephemeral(t *testing.T) {
 			VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class}}}}}}
 		return pod
 	}
+
 	s := testSnapshot()
 	if got := Check(s, ephemeral("nfs")); got.Constraint != OrdinaryEphemeral ||
 		!strings.Contains(got.Message, "ephemeral volume scratch") {
 		t.Errorf("an ordinary class: got %d, %q", got.Constraint, got)
 	}
+
 	for _, inPeer := range []string{"west", "clone-west"} {
 		pod := ephemeral("nfs")
 		pod.Spec.Volumes = append(pod.Spec.Volumes, podWith(inPeer).Spec.Volumes...)
@@ -161,15 +166,18 @@ func TestCheck_Ephemeral(t *testing.T) {
 			t.Errorf("an ordinary class together with PVC %s: got peer %q, %q", inPeer, got.Peer, got)
 		}
 	}
+
 	pvc := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-scratch",
 			OwnerReferences: []metav1.OwnerReference{{UID: "earlier", Controller: new(true)}}},
 		Spec: corev1.PersistentVolumeClaimSpec{VolumeName: "pv-west"},
 	}
+
 	s.PVCs = append(s.PVCs, pvc)
 	if got := Check(s, ephemeral("spillway")); got.Constraint != None || len(got.Unbound) != 1 {
 		t.Errorf("with the PVC of an earlier pod: got %d with %d unbound PVCs", got.Constraint, len(got.Unbound))
 	}
+
 	pvc.OwnerReferences[0].UID = "uid"
 	if got := Check(s, ephemeral("spillway")); got.Peer != "west" || len(got.Unbound) != 0 {
 		t.Errorf("with its own PVC: got peer %q with %d unbound PVCs", got.Peer, len(got.Unbound))

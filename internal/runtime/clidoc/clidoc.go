@@ -35,9 +35,11 @@ func Write(w io.Writer, root *cobra.Command) error {
 	for _, cmd := range commands {
 		fmt.Fprintf(&b, "| [`%s`](#%s) | %s |\n", cmd.CommandPath(), anchor(cmd.CommandPath()), Cell(cmd.Short))
 	}
+
 	for _, cmd := range commands {
 		writeSection(&b, cmd)
 	}
+
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -51,6 +53,7 @@ func visibleCommands(cmd *cobra.Command) []*cobra.Command {
 	if cmd.Name() == "completion" {
 		return out // omit the subcommand for each shell
 	}
+
 	for _, child := range cmd.Commands() {
 		if child.IsAvailableCommand() && child.Name() != "help" {
 			out = append(out, visibleCommands(child)...)
@@ -68,6 +71,7 @@ func writeSection(b *strings.Builder, cmd *cobra.Command) {
 	if example := dedent(cmd.Example); example != "" {
 		fmt.Fprintf(b, "\n```sh\n%s\n```\n", example)
 	}
+
 	rows := flagRows(cmd)
 	if len(rows) > 0 {
 		b.WriteString("\n| flag | default | description |\n|---|---|---|\n" + strings.Join(rows, ""))
@@ -89,6 +93,7 @@ func flagRows(cmd *cobra.Command) []string {
 			rows = append(rows, flagRow(f))
 		}
 	})
+
 	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden && f.Name != "help" {
 			rows = append(rows, flagRow(f))
@@ -115,10 +120,12 @@ func defaultOf(f *pflag.Flag) string {
 	if strings.Contains(f.Usage, "(default: ") {
 		return ""
 	}
+
 	switch f.DefValue {
 	case "", "0", "0s", "false", "[]", "<nil>":
 		return ""
 	}
+
 	value := f.DefValue
 	if strings.HasSuffix(f.Value.Type(), "Slice") || strings.HasSuffix(f.Value.Type(), "Array") {
 		value = strings.Trim(value, "[]")

@@ -37,15 +37,18 @@ func ParseMetadata(line []byte) (Metadata, bool) {
 	if len(line) == 0 || line[0] != '#' {
 		return Metadata{}, false
 	}
+
 	keyword, rest := cutWord(trimBlank(line[1:]))
 	h := Metadata{IsType: string(keyword) == "TYPE"}
 	if !h.IsType && string(keyword) != "HELP" {
 		return Metadata{}, false
 	}
+
 	h.Family, rest = cutWord(trimBlank(rest))
 	if len(h.Family) > 0 && h.Family[0] == '"' {
 		h.Family = nil
 	}
+
 	h.Text = bytes.TrimSpace(rest)
 	return h, true
 }
@@ -56,6 +59,7 @@ func InFamily(sample []byte, family, metricType string) bool {
 	if len(sample) < len(family) || string(sample[:len(family)]) != family {
 		return false
 	}
+
 	switch string(sample[len(family):]) {
 	case "":
 		return true
@@ -64,6 +68,7 @@ func InFamily(sample []byte, family, metricType string) bool {
 	case "_bucket":
 		return metricType == "histogram"
 	}
+
 	return false
 }
 
@@ -94,6 +99,7 @@ func BlockEnd(text []byte) int {
 			i = end - 1
 		}
 	}
+
 	return -1
 }
 
@@ -114,30 +120,36 @@ func (l *Labels) Next() bool {
 	if l.done {
 		return false
 	}
+
 	l.skipBlank()
 	if l.at < len(l.text) && l.text[l.at] == '}' {
 		l.at = l.at + 1
 		l.done = true
 		return false
 	}
+
 	equals := bytes.IndexByte(l.text[l.at:], '=')
 	if equals < 0 {
 		return l.fail()
 	}
+
 	l.name = bytes.TrimRight(l.text[l.at:l.at+equals], " \t")
 	l.at += equals + 1
 	l.skipBlank()
 	if !isName(l.name) || l.at >= len(l.text) || l.text[l.at] != '"' {
 		return l.fail()
 	}
+
 	end := quotedEnd(l.text, l.at)
 	if end < 0 {
 		return l.fail()
 	}
+
 	l.from = l.at + 1
 	l.to = end - 1
 	l.at = end
 	l.skipBlank()
+
 	switch {
 	case l.at < len(l.text) && l.text[l.at] == ',':
 		l.at++
@@ -183,11 +195,13 @@ func quotedEnd(text []byte, from int) int {
 		if next < 0 {
 			return -1
 		}
+
 		at += next
 		slashes := 0
 		for text[at-1-slashes] == '\\' {
 			slashes++
 		}
+
 		at++
 		if slashes%2 == 0 {
 			return at

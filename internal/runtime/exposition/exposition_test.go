@@ -15,10 +15,12 @@ func describeSample(line string) string {
 	if !ok {
 		return "-"
 	}
+
 	var pairs []string
 	for labels.Next() {
 		pairs = append(pairs, fmt.Sprintf("%s=%s", labels.Name(), labels.Value()))
 	}
+
 	rest, ok := labels.Rest()
 	if !ok {
 		return "-"
@@ -46,6 +48,7 @@ func TestSample(t *testing.T) {
 			if got := describeSample(row.line); got != row.want {
 				t.Errorf("%q, want %q", got, row.want)
 			}
+
 			open := strings.IndexByte(row.line, '{')
 			if row.want != "-" {
 				if end := BlockEnd([]byte(row.line[open:])); row.line[open+end-1] != '}' ||
@@ -102,24 +105,29 @@ func FuzzSample(f *testing.F) {
 		"a\t{b=\"x\"}1", `a{b="\\"}1`, `a{`, `a{b="`} {
 		f.Add(line)
 	}
+
 	f.Fuzz(func(t *testing.T, line string) {
 		if strings.ContainsAny(line, "\n\r") {
 			return
 		}
+
 		BlockEnd([]byte(line))
 		_, labels, ok := Sample([]byte(line))
 		if !ok {
 			return
 		}
+
 		count := 0
 		for labels.Next() {
 			count++
 		}
+
 		parser := expfmt.NewTextParser(model.UTF8Validation)
 		families, err := parser.TextToMetricFamilies(strings.NewReader(line + "\n"))
 		if _, whole := labels.Rest(); !whole || err != nil || strings.HasPrefix(strings.TrimSpace(line), "#") {
 			return
 		}
+
 		for _, family := range families {
 			for _, m := range family.Metric {
 				if len(m.Label) != count {

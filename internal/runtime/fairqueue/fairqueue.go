@@ -61,6 +61,7 @@ func (q *roundRobin[K]) Pop() K {
 	} else {
 		delete(q.byNamespace, namespace)
 	}
+
 	q.size--
 	return keys[0]
 }

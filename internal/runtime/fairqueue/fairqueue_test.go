@@ -23,12 +23,14 @@ func TestQueue_RoundRobin(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				queue := NewNamespaced("", time.Second, time.Minute)
 				defer queue.ShutDown()
+
 				var got []string
 				take := func() {
 					key, _ := queue.Get()
 					got = append(got, key.Name)
 					queue.Done(key)
 				}
+
 				for step := range strings.FieldsSeq(row.steps) {
 					name, failed := strings.CutPrefix(step, "!")
 					key := types.NamespacedName{Namespace: name[:1], Name: name}
@@ -42,9 +44,11 @@ func TestQueue_RoundRobin(t *testing.T) {
 						queue.Add(key)
 					}
 				}
+
 				for queue.Len() > 0 {
 					take()
 				}
+
 				if got := strings.Join(got, " "); got != row.want {
 					t.Errorf("got %s, want %s", got, row.want)
 				}

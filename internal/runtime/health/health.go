@@ -45,13 +45,16 @@ func (s Server) Run(ctx context.Context, listener net.Listener) error {
 	mux.Handle("GET /metrics", s.Guard.Protect(metrics.Handler()))
 	mux.Handle("GET /healthz", s.Live)
 	mux.Handle("GET /readyz", s.Ready)
+
 	for pattern, handler := range s.Extra {
 		mux.Handle(pattern, handler)
 	}
+
 	cert, err := httpserver.SelfSigned()
 	if err != nil {
 		return err
 	}
+
 	return httpserver.Run(ctx, listener, httpserver.Config{
 		Handler: mux, Limits: httpserver.SmallLimits(), TLS: cert, AllowPlainHTTP: true, Log: s.Log.Named("http"),
 	})

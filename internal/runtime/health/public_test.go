@@ -20,10 +20,12 @@ func TestServePublic(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	services := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ready: 1\n") })
 	go func() { done <- ServePublic(ctx, listener, services, zap.NewNop()) }()
+
 	addr := listener.Addr().String()
 	for range publicLimits().MaxConnsPerClient / 2 {
 		idle, err := net.Dial("tcp", addr)
@@ -32,6 +34,7 @@ func TestServePublic(t *testing.T) {
 		}
 		defer func() { _ = idle.Close() }()
 	}
+
 	client := http.Client{Timeout: 10 * time.Second,
 		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	get := func(url string) error {
@@ -45,6 +48,7 @@ func TestServePublic(t *testing.T) {
 		}
 		return nil
 	}
+
 	var clients sync.WaitGroup
 	for i := range 20 {
 		clients.Go(func() {
@@ -55,6 +59,7 @@ func TestServePublic(t *testing.T) {
 			}
 		})
 	}
+
 	clients.Wait()
 	cancel()
 	if err := <-done; err != nil {

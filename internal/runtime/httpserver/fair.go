@@ -43,10 +43,12 @@ func (s *connSet) remove(conn net.Conn) bool {
 	if i < 0 {
 		return false
 	}
+
 	s.byClient[client] = slices.Delete(s.byClient[client], i, i+1)
 	if len(s.byClient[client]) == 0 {
 		delete(s.byClient, client)
 	}
+
 	s.size--
 	return true
 }
@@ -77,8 +79,10 @@ func (b *backlog) add(conn net.Conn) {
 		victim = b.conns.largest()[0]
 		b.conns.remove(victim)
 	}
+
 	b.conns.add(conn)
 	b.mu.Unlock()
+
 	if victim != nil {
 		_ = victim.Close()
 	}
@@ -107,6 +111,7 @@ func (l *fairListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := &fairConn{Conn: conn, listener: l, closed: make(chan struct{})}
 	c.markClosed = sync.OnceFunc(func() { close(c.closed) })
 	c.touch()
@@ -118,6 +123,7 @@ func (l *fairListener) Accept() (net.Conn, error) {
 		c.admitted = sync.OnceValue(func() bool { return l.admit(c) })
 		l.waiting.add(c)
 	}
+
 	return c, nil
 }
 
@@ -133,6 +139,7 @@ func (l *fairListener) admit(c *fairConn) bool {
 	if !l.acquire(c) {
 		return false
 	}
+
 	select {
 	case <-c.closed: // Close may have run before c had the slot
 		l.release(c)
@@ -145,6 +152,7 @@ func (l *fairListener) admit(c *fairConn) bool {
 func (l *fairListener) acquire(c *fairConn) bool {
 	retry := time.NewTicker(evictAfter)
 	defer retry.Stop()
+
 	for range slotTimeout / evictAfter {
 		select {
 		case l.slots <- struct{}{}:
@@ -154,11 +162,13 @@ func (l *fairListener) acquire(c *fairConn) bool {
 			return false
 		case <-retry.C:
 		}
+
 		if victim := l.takeOver(c); victim != nil {
 			_ = victim.Close()
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -168,11 +178,13 @@ func (l *fairListener) acquire(c *fairConn) bool {
 func (l *fairListener) takeOver(c *fairConn) net.Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	own := len(l.served.byClient[clientOf(c)])
 	largest := l.served.largest()
 	if l.served.size < cap(l.slots) || (own > 0 && len(largest) <= own+1) {
 		return nil
 	}
+
 	victim := slices.MinFunc(largest, func(a, b net.Conn) int {
 		return cmp.Compare(a.(*fairConn).lastUsed.Load(), b.(*fairConn).lastUsed.Load())
 	})

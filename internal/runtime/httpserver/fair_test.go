@@ -77,17 +77,21 @@ func TestRun_EvictsLongestIdle(t *testing.T) {
 		for range 4 {
 			first = append(first, listener.connect(t, 1))
 		}
+
 		for _, i := range []int{3, 1, 0, 2} {
 			<-time.After(time.Second)
 			getsResponse(first[i])
 		}
+
 		var got []bool
 		for range 3 {
 			got = append(got, getsResponse(listener.connect(t, 2)))
 		}
+
 		for _, conn := range first {
 			got = append(got, getsResponse(conn))
 		}
+
 		if want := []bool{true, true, false, true, false, true, false}; !slices.Equal(got, want) {
 			t.Errorf("three new and four old connections are answered %v, want %v", got, want)
 		}
@@ -101,10 +105,12 @@ func TestSplitBySNI_SilentClient(t *testing.T) {
 		named, others := SplitBySNI(listener, "webhook")
 		defer named.Close()
 		defer others.Close()
+
 		start := time.Now()
 		for range maxWaiting + 10 {
 			listener.connect(t, 1)
 		}
+
 		client := tls.Client(listener.connect(t, 2), &tls.Config{ServerName: "webhook"})
 		go func() { _ = client.Handshake() }()
 		if _, err := named.Accept(); err != nil || time.Since(start) > 0 {

@@ -45,6 +45,7 @@ func (c *optionalTLSConn) Read(p []byte) (int, error) {
 		}
 		c.tlsConn.Store(tls.Server(&replayConn{Conn: c.Conn, buffered: []byte{recordTypeHandshake}}, c.config))
 	}
+
 	if tlsConn := c.tlsConn.Load(); tlsConn != nil {
 		return tlsConn.Read(p)
 	}

@@ -65,11 +65,13 @@ func Run(ctx context.Context, listener net.Listener, c Config) error {
 	if err != nil {
 		return err
 	}
+
 	stopped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(stopped)
 		c.shutdown(ctx, server)
 	})
+
 	limited := c.limit(listener)
 	switch {
 	case c.TLS == nil:
@@ -79,10 +81,12 @@ func Run(ctx context.Context, listener net.Listener, c Config) error {
 	default:
 		err = server.ServeTLS(limited, "", "")
 	}
+
 	if stop() {
 		_ = server.Close()
 		return fmt.Errorf("serve %s: %w", listener.Addr(), err)
 	}
+
 	<-stopped
 	return nil
 }
@@ -92,10 +96,12 @@ func (c Config) server() (*http.Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create HTTP error logger: %w", err)
 	}
+
 	handler := c.Handler
 	if c.BodyTimeout > 0 {
 		handler = withBodyTimeout(handler, c.BodyTimeout)
 	}
+
 	server := &http.Server{
 		Handler: withPanicRecovery(handler, c.Log), ErrorLog: errorLog, TLSConfig: c.TLS, MaxHeaderBytes: c.MaxHeaderBytes,
 		ReadHeaderTimeout: c.ReadHeaderTimeout, ReadTimeout: c.ReadTimeout, WriteTimeout: c.WriteTimeout, IdleTimeout: c.IdleTimeout,
@@ -103,6 +109,7 @@ func (c Config) server() (*http.Server, error) {
 			return context.WithValue(ctx, connKey{}, conn)
 		},
 	}
+
 	if c.BaseContext != nil {
 		server.BaseContext = func(net.Listener) context.Context { return c.BaseContext }
 	}

@@ -30,6 +30,7 @@ func run(t *testing.T, c Config) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.Log = cmp.Or(c.Log, zap.NewNop())
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -61,12 +62,14 @@ func get(t *testing.T, url string, header http.Header) (int, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	request.Header = header
 	response, err := client().Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
@@ -94,6 +97,7 @@ func TestRun_PlainAndTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: SmallLimits(),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = fmt.Fprint(w, IsTLS(r))
@@ -112,19 +116,23 @@ func TestRun_ExcessConnectionsWait(t *testing.T) {
 	first := dial(t, addr)
 	_ = dial(t, addr)
 	answered := make(chan error, 1)
+
 	waiting := dial(t, addr)
 	if _, err := io.WriteString(waiting, "GET / HTTP/1.0\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
+
 	go func() {
 		_, err := waiting.Read(make([]byte, 1))
 		answered <- err
 	}()
+
 	select {
 	case <-answered:
 		t.Fatal("a third connection was answered")
 	case <-time.After(200 * time.Millisecond):
 	}
+
 	_ = first.Close()
 	if err := <-answered; err != nil {
 		t.Errorf("the third connection was not answered after the first had ended: %v", err)
@@ -138,6 +146,7 @@ func TestRun_LimitsConnectionsPerClient(t *testing.T) {
 	if _, err := dial(t, addr).Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("a second connection of one address was not closed: %v", err)
 	}
+
 	_ = first.Close()
 	for deadline := time.Now().Add(testTimeout); ; {
 		conn := dial(t, addr)
@@ -156,6 +165,7 @@ func TestRun_ClosesStalledConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	limits := Limits{ReadHeaderTimeout: 50 * time.Millisecond, ReadTimeout: 50 * time.Millisecond, IdleTimeout: 50 * time.Millisecond}
 	addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: limits, Handler: http.NotFoundHandler()})
 	for name, data := range map[string]string{
@@ -205,21 +215,25 @@ func TestRun_LongResponses(t *testing.T) {
 			case <-time.After(time.Hour):
 			}
 		})
+
 		listener := &pipeListener{conns: make(chan net.Conn)}
 		go func() {
 			_ = Run(t.Context(), listener, Config{Limits: Limits{ReadTimeout: time.Second}, Handler: handler, Log: zap.NewNop()})
 		}()
 		conn, server := net.Pipe()
 		defer conn.Close()
+
 		listener.conns <- server
 		if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: a\r\n\r\n"); err != nil {
 			t.Fatal(err)
 		}
+
 		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer response.Body.Close()
+
 		if response.StatusCode != http.StatusOK {
 			t.Errorf("the request was cancelled: %d", response.StatusCode)
 		}
@@ -234,8 +248,10 @@ func TestRun_Shutdown(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				cancel()
 				var finished <-chan time.Time // nil if the request is to be aborted
@@ -247,6 +263,7 @@ func TestRun_Shutdown(t *testing.T) {
 				case <-finished:
 				}
 			})
+
 			answered := make(chan error, 1)
 			go func() {
 				response, err := client().Get("http://" + listener.Addr().String())
@@ -255,6 +272,7 @@ func TestRun_Shutdown(t *testing.T) {
 				}
 				answered <- err
 			}()
+
 			if err := Run(ctx, listener, Config{Handler: handler, ShutdownTimeout: timeout, Log: zap.NewNop()}); err != nil {
 				t.Error(err)
 			}
@@ -277,6 +295,7 @@ func TestRun_Panics(t *testing.T) {
 				_, _ = io.WriteString(w, "partial")
 				panic(row.value)
 			})
+
 			addr := run(t, Config{Handler: mux, Log: recoverytest.Expect(t, row.reported)})
 			if response, err := client().Get("http://" + addr + "/panic"); err == nil {
 				_ = response.Body.Close()

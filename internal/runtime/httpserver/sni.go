@@ -54,6 +54,7 @@ func (r *sniRouter) run(named, others *sniListener) {
 			<-time.After(acceptRetryDelay)
 			continue
 		}
+
 		undecided.add(conn)
 		go func() {
 			defer undecided.remove(conn)
@@ -121,6 +122,7 @@ func peekServerName(conn net.Conn) (name string, replay net.Conn, err error) {
 	if err := conn.SetDeadline(time.Now().Add(clientHelloTimeout)); err != nil {
 		return "", conn, err
 	}
+
 	err = tls.Server(recorder, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		name = hello.ServerName
 		return nil, errHelloRead

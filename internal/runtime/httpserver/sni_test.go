@@ -22,10 +22,12 @@ func serveName(t *testing.T, ctx context.Context, running *sync.WaitGroup, liste
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	running.Go(func() {
 		err := Run(ctx, listener, Config{
 			Limits: SmallLimits(), Log: zap.NewNop(), TLS: &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}},

@@ -84,6 +84,7 @@ func (c *Cache[T]) Run(ctx context.Context) {
 	if c.opts.PageSize > 0 {
 		lw = paged(lw, c.opts.PageSize, c.opts.Trim)
 	}
+
 	cache.NewReflectorWithOptions(lw, example, (*store[T])(c), cache.ReflectorOptions{
 		Name:    c.opts.Name,
 		Clock:   cancellableClock{ctx: ctx},
@@ -180,6 +181,7 @@ func (s *store[T]) Delete(obj any) error {
 func (s *store[T]) Replace(objs []any, _ string) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
+
 	c := (*Cache[T])(s)
 	now := make([]T, 0, len(objs))
 	for _, obj := range objs {
@@ -190,6 +192,7 @@ func (s *store[T]) Replace(objs []any, _ string) error {
 		s.trim(o)
 		now = append(now, o)
 	}
+
 	before := s.indexer.replace(now)
 	var none T
 	for _, o := range now {
@@ -201,9 +204,11 @@ func (s *store[T]) Replace(objs []any, _ string) error {
 		}
 		delete(before, key)
 	}
+
 	for _, old := range before {
 		s.changed(old, none)
 	}
+
 	if !c.HasSynced() {
 		close(s.synced)
 	}

@@ -30,6 +30,7 @@ func recordChanges(log *[]string) func(before, now *corev1.ConfigMap) {
 		}
 		return fmt.Sprintf("%s@%s", o.UID, o.ResourceVersion)
 	}
+
 	return func(before, now *corev1.ConfigMap) {
 		o := now
 		if o == nil {
@@ -56,6 +57,7 @@ func TestCache_ReplaceReportsDifferences(t *testing.T) {
 			before: []any{configMap("a", "1", "5")}, list: []any{configMap("a", "2", "9")}, want: []string{"a 1@5->2@9"},
 		},
 	}
+
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) {
 			var log []string
@@ -66,6 +68,7 @@ func TestCache_ReplaceReportsDifferences(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			log = nil
 			if err := s.Replace(row.list, ""); err != nil {
 				t.Fatal(err)
@@ -88,6 +91,7 @@ func TestCache_EventsAndIndexes(t *testing.T) {
 			return []string{string(obj.(*corev1.ConfigMap).UID)}, nil
 		}},
 	})
+
 	s := (*store[*corev1.ConfigMap])(c)
 	for _, do := range []func() error{
 		func() error { return s.Add(configMap("a", "1", "1")) },
@@ -99,6 +103,7 @@ func TestCache_EventsAndIndexes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	want := []string{"a none->1@1", "a 1@1->1@2", "b none->2@3", "a 1@4->none"}
 	if diff := cmp.Diff(want, log); diff != "" {
 		t.Errorf("changes (-want +got):\n%s", diff)
@@ -126,6 +131,7 @@ func TestCache_Run(t *testing.T) {
 		if _, err := client.CoreV1().ConfigMaps("shop").Create(t.Context(), configMap("b", "2", "2"), metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		<-time.After(time.Second)
 		synctest.Wait()
 		if diff := cmp.Diff([]string{"a none->1@1", "b none->2@2"}, log); diff != "" {

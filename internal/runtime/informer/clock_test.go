@@ -27,6 +27,7 @@ func TestRun_StopsDuringBackoff(t *testing.T) {
 				running.Go(func() { run(ctx) })
 				<-time.After(time.Minute)
 				cancel()
+
 				cancelled := time.Now()
 				running.Wait()
 				if late := time.Since(cancelled); late > 0 {

@@ -42,11 +42,13 @@ func (d *PodDeduplicator) Dedup(pod *corev1.Pod) {
 	size := pod.Size()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.bytes += size
 	if d.values == nil || d.bytes > maxDedupBytes {
 		d.values = map[dedupKey]any{}
 		d.bytes = size
 	}
+
 	s := dedupScope{d.values, dedupKey{namespace: pod.Namespace, workload: withoutSuffix(pod.Name)}}
 	dedup(s, "labels", &pod.Labels)
 	dedup(s, "annotations", &pod.Annotations)
@@ -100,12 +102,15 @@ func (s dedupScope) spec(spec *corev1.PodSpec) {
 	dedup(s, "securityContext", &spec.SecurityContext)
 	dedup(s, "hostAliases", &spec.HostAliases)
 	s.resourceList(&spec.Overhead)
+
 	for i := range spec.InitContainers {
 		s.container(&spec.InitContainers[i])
 	}
+
 	for i := range spec.Containers {
 		s.container(&spec.Containers[i])
 	}
+
 	for i := range spec.Volumes {
 		v := &spec.Volumes[i]
 		s.key.item = withoutSuffix(v.Name) // the name of the default token volume is random
@@ -133,6 +138,7 @@ func (s dedupScope) status(status *corev1.PodStatus) {
 	if cap(status.Conditions) > len(status.Conditions) {
 		status.Conditions = slices.Clone(status.Conditions) // the decoder leaves up to half of the array unused
 	}
+
 	s.resourceList(&status.AllocatedResources)
 	s.resources(status.Resources)
 	for _, list := range [...][]corev1.ContainerStatus{status.InitContainerStatuses, status.ContainerStatuses} {

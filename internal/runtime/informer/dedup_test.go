@@ -45,6 +45,7 @@ func TestPodDeduplicator_SharesEqualParts(t *testing.T) {
 					d.Dedup(pod)
 				}
 			}
+
 			labels := sameMap(first.Labels, row.pod.Labels)
 			requests := sameMap(first.Spec.Containers[0].Resources.Requests, row.pod.Spec.Containers[0].Resources.Requests)
 			if labels != row.labels || requests != row.requests {
@@ -61,6 +62,7 @@ func TestPodDeduplicator_ChangesNoPod(t *testing.T) {
 			*q = *resource.NewQuantity(c.Int63n(2), resource.DecimalSI)
 		},
 	)
+
 	var d PodDeduplicator
 	var got, want []*corev1.Pod
 	for range 100 {
@@ -72,6 +74,7 @@ func TestPodDeduplicator_ChangesNoPod(t *testing.T) {
 			d.Dedup(got[len(got)-1])
 		}
 	}
+
 	for i := range got {
 		if !equality.Semantic.DeepEqual(want[i], got[i]) {
 			t.Fatalf("pod %d has changed to %v, want %v", i, got[i], want[i])

@@ -31,12 +31,14 @@ func newIndexer[T Object](funcs cache.Indexers) *indexer[T] {
 func (x *indexer[T]) replace(objs []T) (before map[cache.ObjectName]T) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+
 	before = x.objects
 	x.objects = make(map[cache.ObjectName]T, len(objs))
 	x.indices = make(map[string]map[string]sets.Set[T], len(x.funcs))
 	for name := range x.funcs {
 		x.indices[name] = map[string]sets.Set[T]{}
 	}
+
 	for _, o := range objs {
 		x.setLocked(cache.MetaObjectToName(o), o)
 	}
@@ -58,23 +60,27 @@ func (x *indexer[T]) setLocked(key cache.ObjectName, o T) (before T) {
 	} else {
 		x.objects[key] = o
 	}
+
 	for name, index := range x.indices {
 		oldValues := x.valuesOf(name, before)
 		for _, value := range oldValues {
 			delete(index[value], before)
 		}
+
 		for _, value := range x.valuesOf(name, o) {
 			if index[value] == nil {
 				index[value] = sets.Set[T]{}
 			}
 			index[value].Insert(o)
 		}
+
 		for _, value := range oldValues {
 			if len(index[value]) == 0 {
 				delete(index, value)
 			}
 		}
 	}
+
 	return before
 }
 

@@ -22,6 +22,7 @@ func TestCache_MatchesClientGoIndexer(t *testing.T) {
 		for range random.IntN(3) {
 			o.Finalizers = append(o.Finalizers, fmt.Sprint(random.IntN(3)))
 		}
+
 		var errs [2]error
 		switch step := random.IntN(20); {
 		case step == 0:
@@ -31,13 +32,16 @@ func TestCache_MatchesClientGoIndexer(t *testing.T) {
 		default:
 			errs = [...]error{s.Update(o), want.Update(o)}
 		}
+
 		if errs != [2]error{} || c.Len() != len(want.List()) {
 			t.Fatalf("step %d: %d objects, want %d (%v)", i, c.Len(), len(want.List()), errs)
 		}
+
 		values := slices.Sorted(slices.Values(c.IndexValues("finalizers")))
 		if diff := cmp.Diff(slices.Sorted(slices.Values(want.ListIndexFuncValues("finalizers"))), values); diff != "" {
 			t.Fatalf("step %d: index values (-want +got):\n%s", i, diff)
 		}
+
 		for _, value := range values {
 			got := c.Index("finalizers", value)
 			objs, err := want.ByIndex("finalizers", value)
@@ -57,6 +61,7 @@ func TestCache_Any(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for name, row := range map[string]struct {
 		namespace string
 		match     func(name string) bool

@@ -21,6 +21,7 @@ func ListWatch[L runtime.Object](client any, l lister[L], tweak func(*metav1.Lis
 	if tweak == nil {
 		tweak = func(*metav1.ListOptions) {}
 	}
+
 	var detector outageDetector
 	return cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {

@@ -42,6 +42,7 @@ func TestOptionalListWatch(t *testing.T) {
 				lw := row.wrap(&cache.ListWatch{ListWithContextFunc: func(context.Context, metav1.ListOptions) (runtime.Object, error) {
 					return &corev1.ConfigMapList{Items: []corev1.ConfigMap{*configMap("a", "1", "1")}}, listErr
 				}}).(*optionalListWatch)
+
 				list := func() (int, error) {
 					l, err := lw.ListWithContext(t.Context(), metav1.ListOptions{})
 					if err != nil {
@@ -49,6 +50,7 @@ func TestOptionalListWatch(t *testing.T) {
 					}
 					return meta.LenList(l), nil
 				}
+
 				tries := 0
 				for tries = 1; tries < 2*forbiddenThreshold; tries++ {
 					if _, err := list(); err == nil {
@@ -57,12 +59,14 @@ func TestOptionalListWatch(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				if row.tries == 0 {
 					if tries < 2*forbiddenThreshold {
 						t.Errorf("empty after %d tries", tries)
 					}
 					return
 				}
+
 				before := time.Now()
 				if _, err := lw.WatchWithContext(t.Context(), metav1.ListOptions{}); !apierrors.IsResourceExpired(err) {
 					t.Errorf("watch: got %v, want Expired", err)
@@ -70,6 +74,7 @@ func TestOptionalListWatch(t *testing.T) {
 				if waited := time.Since(before); tries != row.tries || waited != row.retryInterval {
 					t.Errorf("empty after %d tries for %s, want %d, %s", tries, waited, row.tries, row.retryInterval)
 				}
+
 				listErr = nil
 				if n, err := list(); n != 1 || err != nil {
 					t.Errorf("once available: %d objects, %v", n, err)

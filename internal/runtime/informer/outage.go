@@ -30,12 +30,14 @@ func (d *outageDetector) startWatch(o metav1.ListOptions,
 	if d.failed.Swap(false) {
 		return nil, errRelist()
 	}
+
 	started := time.Now()
 	w, err := start(o)
 	if err != nil {
 		d.failed.Store(true)
 		return nil, err
 	}
+
 	// A slow start may hide an outage that client-go retried through. Two in a row mean that the API server is just
 	// slow.
 	if slow := time.Since(started) >= watchRetryDelay; !slow {

@@ -53,11 +53,14 @@ func (s *flakyServer) Watch(_ context.Context, o metav1.ListOptions) (watch.Inte
 	for s.clientRetries && s.isDown() {
 		<-time.After(watchRetryDelay)
 	}
+
 	if s.isDown() {
 		return nil, syscall.ECONNREFUSED
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.watchVersions = append(s.watchVersions, o.ResourceVersion)
 	s.watched = watch.NewFake()
 	return s.watched, nil

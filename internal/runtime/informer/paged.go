@@ -42,6 +42,7 @@ func paged[T Object](lw cache.ListerWatcher, size int64, trim func(T)) cache.Lis
 			if err != nil {
 				return nil, err
 			}
+
 			return list, meta.EachListItem(list, func(item runtime.Object) error {
 				if o, ok := item.(T); ok {
 					trim(o)
@@ -76,5 +77,6 @@ func Each[T Object, L runtime.Object](ctx context.Context, list func(context.Con
 	if errors.Is(err, errStopped) {
 		return nil
 	}
+
 	return err
 }

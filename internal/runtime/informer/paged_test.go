@@ -30,6 +30,7 @@ func (p *pagedServer) List(_ context.Context, o metav1.ListOptions) (*corev1.Con
 		p.expire = false
 		return nil, apierrors.NewResourceExpired("the continue token is too old")
 	}
+
 	list := &corev1.ConfigMapList{}
 	from, _ := strconv.Atoi(o.Continue)
 	for i := from; i < 10; i++ {
@@ -40,6 +41,7 @@ func (p *pagedServer) List(_ context.Context, o metav1.ListOptions) (*corev1.Con
 		list.Items = append(list.Items,
 			corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: strconv.Itoa(i)}, Data: map[string]string{"a": "b"}})
 	}
+
 	p.untrimmed += len(list.Items)
 	p.maxUntrimmed = max(p.maxUntrimmed, p.untrimmed)
 	return list, nil
@@ -93,6 +95,7 @@ func TestEach_PagesAndStops(t *testing.T) {
 		largest.Store(max(largest.Load(), o.Limit))
 		return &corev1.PodList{ListMeta: metav1.ListMeta{Continue: "more"}, Items: make([]corev1.Pod, o.Limit)}, nil
 	}
+
 	visited := 0
 	err := Each(t.Context(), endless, metav1.ListOptions{}, func(*corev1.Pod) bool {
 		visited++

@@ -26,11 +26,13 @@ func TestStream(t *testing.T) {
 				seen = append(seen, o.Name+"@"+o.ResourceVersion)
 			})
 		}()
+
 		wait := func() {
 			<-time.After(time.Second)
 			synctest.Wait()
 		}
 		wait()
+
 		api := client.CoreV1().ConfigMaps("shop")
 		for _, do := range []func() error{
 			func() error {
@@ -48,9 +50,11 @@ func TestStream(t *testing.T) {
 			}
 			wait()
 		}
+
 		if diff := cmp.Diff([]string{"a@1", "b@2", "b@3"}, seen); diff != "" {
 			t.Errorf("seen (-want +got):\n%s", diff)
 		}
+
 		cancel()
 		<-ended
 	})

@@ -102,12 +102,14 @@ func (t *term) run() error {
 	// The election outlives the parent context, so that the Lease is renewed until the work has stopped.
 	electionCtx, stop := context.WithCancel(context.WithoutCancel(t.parent))
 	defer stop()
+
 	t.stop = stop
 	t.lock = &observedLock{Interface: &resourcelock.LeaseLock{
 		LeaseMeta:  metav1.ObjectMeta{Namespace: c.cfg.Namespace, Name: c.cfg.Lease},
 		Client:     c.cfg.Client.CoordinationV1(),
 		LockConfig: resourcelock.ResourceLockConfig{Identity: c.cfg.Identity},
 	}, onLost: stop}
+
 	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
 		Lock: t.lock, Name: c.cfg.Lease,
 		LeaseDuration: leaseDuration, RenewDeadline: renewDeadline, RetryPeriod: retryPeriod,
@@ -117,18 +119,21 @@ func (t *term) run() error {
 	if err != nil {
 		return fmt.Errorf("create leader elector for Lease %s: %w", c.cfg.Lease, err)
 	}
+
 	c.health.SetLeaderElection(elector)
 	defer context.AfterFunc(t.parent, func() {
 		if !t.lock.hasAcquired() {
 			stop()
 		}
 	})()
+
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if c.follow(electionCtx, t.lock.hasAcquired) {
 			stop() // the next term tries to acquire the Lease immediately
 		}
 	})
+
 	elector.Run(electionCtx)
 	stop()
 	wg.Wait()
@@ -144,6 +149,7 @@ func (t *term) run() error {
 	} else if t.parent.Err() == nil {
 		return nil
 	}
+
 	c.release(context.WithoutCancel(t.parent)) // a cancelled attempt to acquire the Lease may have succeeded
 	c.endTerm()
 	return t.err
@@ -153,12 +159,15 @@ func (t *term) run() error {
 func (t *term) lead(leaderCtx context.Context) {
 	defer close(t.done)
 	defer t.stop()
+
 	ctx, cancel := context.WithCancel(t.parent)
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, cancel)()
+
 	if ctx.Err() != nil || leaderCtx.Err() != nil {
 		return
 	}
+
 	t.candidate.beginTerm()
 	t.candidate.log.Info("leading", zap.String("identity", t.candidate.cfg.Identity))
 	t.err = t.work(ctx)

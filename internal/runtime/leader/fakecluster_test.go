@@ -87,6 +87,7 @@ func (c *fakeCluster) dial(_ context.Context, network, address string) (net.Conn
 	c.mu.Lock()
 	l := c.listeners[address]
 	c.mu.Unlock()
+
 	if l != nil {
 		client, server := net.Pipe()
 		select {
@@ -95,6 +96,7 @@ func (c *fakeCluster) dial(_ context.Context, network, address string) (net.Conn
 		case <-l.closed:
 		}
 	}
+
 	return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
 }
 
@@ -107,8 +109,10 @@ func (c *fakeCluster) client(disconnected <-chan struct{}) *fake.Clientset {
 			return true, nil, fmt.Errorf("API server unreachable")
 		default:
 		}
+
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		resource := action.GetResource().GroupResource()
 		switch action.GetVerb() {
 		case "get":
@@ -132,6 +136,7 @@ func (c *fakeCluster) client(disconnected <-chan struct{}) *fake.Clientset {
 			}
 			return true, c.storeLocked(action.(clienttesting.CreateAction).GetObject().(*coordinationv1.Lease)), nil
 		}
+
 		return false, nil, nil
 	})
 	return client
@@ -156,10 +161,12 @@ func (c *fakeCluster) start(name, ip string, stopDelay time.Duration) *replica {
 			Client: c.client(disconnected), Namespace: namespace, Lease: lease, Identity: name, Port: port, Log: zap.NewNop(),
 		}),
 	}
+
 	r.dial = c.dial
 	c.mu.Lock()
 	c.pods[name] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name)}, Status: corev1.PodStatus{PodIP: ip}}
 	c.mu.Unlock()
+
 	c.serve(r, ip)
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -171,6 +178,7 @@ func (c *fakeCluster) start(name, ip string, stopDelay time.Duration) *replica {
 			return nil
 		})
 	})
+
 	c.t.Cleanup(func() {
 		stop()
 		running.Wait()
@@ -202,6 +210,7 @@ func (r *replica) kill() {
 func (c *fakeCluster) setWorking(name string, working bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if working {
 		c.working = append(c.working, name)
 	} else {
@@ -212,6 +221,7 @@ func (c *fakeCluster) setWorking(name string, working bool) {
 			}
 		}
 	}
+
 	close(c.changed)
 	c.changed = make(chan struct{})
 }
@@ -226,9 +236,11 @@ func (c *fakeCluster) waitForWorking(timeout time.Duration, want ...string) time
 		got := fmt.Sprint(c.working)
 		changed := c.changed
 		c.mu.Unlock()
+
 		if got == fmt.Sprint(want) {
 			return time.Since(start)
 		}
+
 		select {
 		case <-changed:
 		case <-deadline:
@@ -246,9 +258,11 @@ func (c *fakeCluster) waitForFollower(r *replica) {
 		r.mu.Lock()
 		waiters := r.waiters
 		r.mu.Unlock()
+
 		if waiters > 0 {
 			return
 		}
+
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-deadline:

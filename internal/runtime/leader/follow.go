@@ -42,11 +42,13 @@ func (c *Candidate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer c.removeWaiter()
+
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // a term can last indefinitely
 	w.WriteHeader(http.StatusOK)
 	if err := http.NewResponseController(w).Flush(); err != nil {
 		return // the client disconnected
 	}
+
 	select {
 	case <-termDone:
 	case <-r.Context().Done():
@@ -107,12 +109,14 @@ func (c *Candidate) follow(ctx context.Context, acquired func() bool) bool {
 		default:
 			delay = min(2*delay, maxRedialDelay)
 		}
+
 		select {
 		case <-ctx.Done():
 			return false
 		case <-time.After(delay):
 		}
 	}
+
 	return false
 }
 
@@ -134,18 +138,22 @@ func (c *Candidate) watchLeader(ctx context.Context, info *leaderInfo, lease *co
 	case err == nil && (pod.UID != info.uid || pod.Status.PodIP != info.ip):
 		*info = leaderInfo{name: info.name, uid: pod.UID, ip: pod.Status.PodIP} // a new pod or address is unconfirmed
 	}
+
 	if info.ip == "" {
 		return fmt.Errorf("leader %s has no pod IP", info.name)
 	}
+
 	wasLeader, err := c.stream(ctx, info.ip)
 	if wasLeader {
 		info.confirmed = true
 		return errStreamEnded // the caller reads the Lease again to find out why
 	}
+
 	evidence := terminationEvidence(info, podDeleted, pod, err)
 	if evidence == "" || ctx.Err() != nil {
 		return err
 	}
+
 	c.log.Info("taking the Lease from a terminated leader", zap.String("leader", info.name), zap.String("evidence", evidence))
 	if err := clearHolder(ctx, c.cfg.Client.CoordinationV1().Leases(c.cfg.Namespace), lease); err != nil {
 		return err
@@ -167,6 +175,7 @@ func terminationEvidence(info *leaderInfo, podDeleted bool, pod *corev1.Pod, dia
 	case allContainersTerminated(pod):
 		return "its container has terminated"
 	}
+
 	return ""
 }
 
@@ -188,25 +197,31 @@ func allContainersTerminated(pod *corev1.Pod) bool {
 func (c *Candidate) stream(ctx context.Context, ip string) (bool, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	url := "http://" + net.JoinHostPort(ip, strconv.Itoa(int(c.cfg.Port))) + Path
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return false, err
 	}
+
 	client := http.Client{Transport: &http.Transport{
 		DialContext:           c.dial,
 		ResponseHeaderTimeout: dialTimeout, DisableKeepAlives: true,
 	}}
+
 	response, err := client.Do(request)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	if response.StatusCode != http.StatusOK {
 		return false, nil
 	}
+
 	c.setLeaderIP(ip)
 	defer c.setLeaderIP("")
+
 	buf := make([]byte, 1)
 	_, _ = response.Body.Read(buf) // the body is empty; this blocks until the stream ends or breaks
 	return true, nil

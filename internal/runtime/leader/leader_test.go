@@ -56,6 +56,7 @@ func TestStopped(t *testing.T) {
 		c.waitForWorking(takeoverTimeout, "a")
 		c.start("b", "192.0.2.3", 0)
 		c.waitForFollower(a)
+
 		start := time.Now()
 		a.stop()
 		c.waitForWorking(takeoverTimeout)
@@ -63,6 +64,7 @@ func TestStopped(t *testing.T) {
 		if took := stopped.Sub(start); took < stopDelay {
 			t.Errorf("the work stopped after only %s", took)
 		}
+
 		c.waitForWorking(takeoverTimeout, "b")
 		if took := time.Since(stopped); took >= time.Second {
 			t.Errorf("the standby took over %s after the work stopped", took)
@@ -80,6 +82,7 @@ func TestUnreachable(t *testing.T) {
 		a := c.start("a", "192.0.2.2", 0)
 		_ = a.server.Close() // like a rejecting NetworkPolicy, so that no replica ever reaches the leader
 		c.waitForWorking(takeoverTimeout, "a")
+
 		b := c.start("b", "192.0.2.3", 0)
 		select {
 		case <-time.After(3 * maxRedialDelay):
@@ -114,6 +117,7 @@ func TestLeaseTaken(t *testing.T) {
 		taken.Spec.HolderIdentity = &other
 		c.storeLocked(taken)
 		c.mu.Unlock()
+
 		if took := c.waitForWorking(takeoverTimeout); took > retryPeriod+time.Second {
 			t.Errorf("worked for %s after the Lease was taken", took)
 		}

@@ -64,12 +64,15 @@ func (w Workers[K]) processNextItem(ctx context.Context) bool {
 		return false
 	}
 	defer w.Queue.Done(key)
+
 	if w.Synced != nil && !w.Synced() {
 		w.Queue.AddAfter(key, syncPollInterval)
 		return true
 	}
+
 	reconcileCtx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
+
 	after, err := w.Reconcile(reconcileCtx, key)
 	switch {
 	case ctx.Err() != nil:
@@ -82,5 +85,6 @@ func (w Workers[K]) processNextItem(ctx context.Context) bool {
 			w.Queue.AddAfter(key, after)
 		}
 	}
+
 	return true
 }

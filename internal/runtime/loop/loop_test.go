@@ -18,6 +18,7 @@ func TestWorkers(t *testing.T) {
 		queue.Add("web")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
+
 		start := time.Now()
 		var calls, retries []int
 		Workers[string]{
@@ -34,6 +35,7 @@ func TestWorkers(t *testing.T) {
 			},
 			OnError: func(_ string, n int, _ error) { retries = append(retries, n) },
 		}.Run(ctx)
+
 		if !slices.Equal(calls, []int{10, 11, 13, 73, 74}) || !slices.Equal(retries, []int{0, 1, 0}) {
 			t.Errorf("reconciled at %v s, with the retries %v", calls, retries)
 		}

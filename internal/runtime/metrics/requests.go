@@ -70,6 +70,7 @@ func (c *instrumentedTransport) RoundTrip(r *http.Request) (*http.Response, erro
 	if err == nil {
 		code = strconv.Itoa(response.StatusCode)
 	}
+
 	c.requests.WithLabelValues(verb, resource, code).Inc()
 	if verb != verbWatch {
 		c.durations.WithLabelValues(verb).Observe(time.Since(start).Seconds())
@@ -124,6 +125,7 @@ func RequestInfo(r *http.Request) (verb, resource string) {
 	case http.MethodDelete:
 		return "delete", resource
 	}
+
 	return "other", resource
 }
 
@@ -137,10 +139,12 @@ func parseResourcePath(path string) (resource string, named bool) {
 	} else if i := strings.Index(path, "/api/v1/"); i >= 0 {
 		rest = path[i+len("/api/v1/"):]
 	}
+
 	resource, rest = cutSegment(rest)
 	if resource == "" {
 		return "none", false
 	}
+
 	name, rest := cutSegment(rest)
 	if resource == "namespaces" && rest != "" && rest != "status" && rest != "finalize" {
 		resource, rest = cutSegment(rest)

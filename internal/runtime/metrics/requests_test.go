@@ -57,12 +57,14 @@ func TestTransport_Counts(t *testing.T) {
 		}
 		return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(""))}, nil
 	}))
+
 	get := func(url string) *http.Response {
 		response, _ := transport.RoundTrip(httptest.NewRequest(http.MethodGet, url, nil)) // the failure is counted
 		return response
 	}
 	get("/api/v1/pods")
 	fail = false
+
 	watch := get("/api/v1/pods?watch=true")
 	expect := func(when string, want map[string]float64) {
 		t.Helper()
@@ -73,9 +75,11 @@ func TestTransport_Counts(t *testing.T) {
 			}
 		}
 	}
+
 	expect("a watch is open", map[string]float64{
 		"spillway_api_requests_total list pods error": 1, "spillway_api_requests_total watch pods 200": 1, "spillway_api_watches pods": 1,
 	})
+
 	// a second Close must not decrement again
 	_ = watch.Body.Close()
 	_ = watch.Body.Close()
@@ -93,6 +97,7 @@ func gatherPeer(t *testing.T, peer string) map[string]float64 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out := map[string]float64{}
 	for _, f := range families {
 		for _, m := range f.Metric {
@@ -100,9 +105,11 @@ func gatherPeer(t *testing.T, peer string) map[string]float64 {
 			for _, l := range m.Label {
 				labels[l.GetName()] = l.GetValue()
 			}
+
 			if labels["peer"] != peer {
 				continue
 			}
+
 			key := f.GetName()
 			for _, name := range []string{"verb", "resource", "code"} {
 				if labels[name] != "" {
@@ -112,6 +119,7 @@ func gatherPeer(t *testing.T, peer string) map[string]float64 {
 			out[key] = valueOf(m)
 		}
 	}
+
 	return out
 }
 

@@ -77,9 +77,11 @@ var _ workqueue.SettableGaugeMetric = (*gaugePart)(nil)
 func (s *gaugePart) update(next func(float64) float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closed {
 		return
 	}
+
 	value := next(s.value)
 	if s.add != nil {
 		s.add(value - s.value)

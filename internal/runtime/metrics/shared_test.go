@@ -31,9 +31,11 @@ func TestSharedQueue(t *testing.T) {
 			}
 		}
 	}
+
 	for range 2 {
 		one.NewDepthMetric("").Inc()
 	}
+
 	two.NewDepthMetric("").Inc()
 	one.NewUnfinishedWorkSecondsMetric("").Set(5)
 	two.NewUnfinishedWorkSecondsMetric("").Set(2)

@@ -17,11 +17,13 @@ func panicCount(t *testing.T) float64 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range families {
 		if f.GetName() == "spillway_handler_panics_total" {
 			return f.GetMetric()[0].GetCounter().GetValue()
 		}
 	}
+
 	t.Fatal("the counter is not exported")
 	return 0
 }
@@ -30,6 +32,7 @@ func TestRecover(t *testing.T) {
 	core, logs := observer.New(zap.ErrorLevel)
 	r := New(zap.New(core), "test")
 	t.Cleanup(func() { panics.DeleteLabelValues("test") })
+
 	handle := func(request []byte) byte {
 		defer r.Recover()
 		return request[0]
@@ -38,10 +41,12 @@ func TestRecover(t *testing.T) {
 	if count := panicCount(t); count != 0 || logs.Len() != 0 {
 		t.Fatalf("without a panic: count %v and %d log lines", count, logs.Len())
 	}
+
 	handle(nil)
 	if count := panicCount(t); count != 1 || logs.Len() != 1 {
 		t.Fatalf("after a panic: count %v and %d log lines, want 1 of each", count, logs.Len())
 	}
+
 	fields := logs.All()[0].ContextMap()
 	for key, want := range map[string]string{"handler": "test", "panic": "index out of range", "stack": "TestRecover.func"} {
 		if got, _ := fields[key].(string); !strings.Contains(got, want) {

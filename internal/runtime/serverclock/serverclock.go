@@ -45,10 +45,12 @@ func (s *Server) observe(date, sent, received time.Time) {
 	high := date.Add(resolution).Sub(sent)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.known && low <= s.high && high >= s.low {
 		low = max(low, s.low)
 		high = min(high, s.high)
 	}
+
 	s.low = low
 	s.high = high
 	s.known = true

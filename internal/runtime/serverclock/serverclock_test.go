@@ -40,6 +40,7 @@ func TestServer_Now(t *testing.T) {
 						t.Fatal("the response was not passed on")
 					}
 				}
+
 				if off := time.Until(s.Now()) - row.want; off.Abs() > resolution {
 					t.Errorf("%s off", off)
 				}

@@ -32,6 +32,7 @@ func Replace[T, S any](ctx context.Context, client Client[T], o metav1.Object, b
 	if err != nil {
 		return updated, err
 	}
+
 	return Apply(ctx, client, o.GetName(), patch)
 }
 

@@ -113,11 +113,13 @@ func (t *tracingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !parent.IsRecording() {
 		return t.next.RoundTrip(r)
 	}
+
 	verb, resource := metrics.RequestInfo(r)
 	ctx, span := parent.TracerProvider().Tracer(scope).Start(r.Context(), verb+" "+resource, trace.WithSpanKind(trace.SpanKindClient),
 		trace.WithAttributes(String("http.request.method", r.Method), String("server.address", r.URL.Host), String("url.path", r.URL.Path),
 			String("spillway.cluster", t.cluster), String("spillway.peer", t.peer)))
 	defer span.End()
+
 	response, err := t.next.RoundTrip(r.WithContext(ctx))
 	switch {
 	case err != nil:
@@ -128,6 +130,7 @@ func (t *tracingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			span.SetStatus(codes.Error, http.StatusText(response.StatusCode))
 		}
 	}
+
 	return response, err
 }
 

@@ -65,14 +65,17 @@ func Start(ctx context.Context, c Config) (shutdown func(context.Context) error,
 	if c.SampleRatio < 0 || c.SampleRatio > 1 || math.IsNaN(c.SampleRatio) {
 		return nil, fmt.Errorf("%w: the sample ratio must be between 0 and 1, not %v", ErrInvalid, c.SampleRatio)
 	}
+
 	client, err := newClient(c)
 	if err != nil {
 		return nil, err
 	}
+
 	exporter, err := otlptrace.New(ctx, client)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
+
 	provider := newProvider(sdktrace.WithBatcher(exporter), c)
 	otel.SetTracerProvider(provider)
 	return provider.Shutdown, nil
@@ -112,6 +115,7 @@ func newClient(c Config) (otlptrace.Client, error) {
 		}
 		return otlptracehttp.NewClient(options...), nil
 	}
+
 	return nil, fmt.Errorf("%w: the protocol must be %s or %s, not %q", ErrInvalid, GRPC, HTTP, c.Protocol)
 }
 

@@ -91,6 +91,7 @@ func TestSampling_HashesWholeUID(t *testing.T) {
 				span.End(time.Now())
 			}
 		}
+
 		if share := float64(len(sampled)) / n; share < ratio-0.03 || share > ratio+0.03 {
 			t.Errorf("ratio %v: %v of all pods are traced", ratio, share)
 		}
@@ -111,10 +112,12 @@ func TestOff_DoesNothing(t *testing.T) {
 	if err != nil || stop(t.Context()) != nil {
 		t.Fatalf("start without an endpoint: %v", err)
 	}
+
 	off := Current()
 	if off != nil {
 		t.Fatal("Current returns a tracer although tracing is off")
 	}
+
 	ctx := t.Context()
 	if allocs := testing.AllocsPerRun(100, func() {
 		span := off.Begin(ctx, uid, "offload pod", time.Time{})
@@ -148,6 +151,7 @@ func TestStart_SendsOTLP(t *testing.T) {
 		if r.URL.Path != "/v1/traces" {
 			t.Errorf("spans came to %s", r.URL.Path)
 		}
+
 		body := io.Reader(r.Body)
 		if r.Header.Get("Content-Encoding") == "gzip" {
 			unzipped, err := gzip.NewReader(r.Body)
@@ -157,6 +161,7 @@ func TestStart_SendsOTLP(t *testing.T) {
 			}
 			body = unzipped
 		}
+
 		text, err := io.ReadAll(body)
 		var request collector.ExportTraceServiceRequest
 		if err := errors.Join(err, proto.Unmarshal(text, &request)); err != nil {
@@ -166,8 +171,10 @@ func TestStart_SendsOTLP(t *testing.T) {
 		received <- &request
 	}))
 	defer server.Close()
+
 	before := otel.GetTracerProvider()
 	defer otel.SetTracerProvider(before)
+
 	stop, err := Start(t.Context(), Config{
 		Endpoint: strings.TrimPrefix(server.URL, "http://"), Insecure: true, Protocol: HTTP, SampleRatio: 1,
 		Service: "spillwayd", Version: "0.2.0", Instance: "replica-1", Attributes: map[string]string{"k8s.cluster.uid": "home"},
@@ -175,12 +182,14 @@ func TestStart_SendsOTLP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	span := Current().Begin(t.Context(), uid, "offload pod", time.Now())
 	span.AddChild("create twin", time.Now(), time.Now())
 	span.Fail(time.Now(), "gone")
 	if err := stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	var names, attrs []string
 	for _, rs := range (<-received).ResourceSpans {
 		for _, a := range rs.Resource.Attributes {
@@ -192,10 +201,12 @@ func TestStart_SendsOTLP(t *testing.T) {
 			}
 		}
 	}
+
 	slices.Sort(attrs)
 	if diff := cmp.Diff([]string{"create twin", "offload pod"}, names); diff != "" {
 		t.Errorf("spans (-want +got):\n%s", diff)
 	}
+
 	want := []string{"k8s.cluster.uid=home", "service.instance.id=replica-1", "service.name=spillwayd", "service.version=0.2.0"}
 	if diff := cmp.Diff(want, attrs); diff != "" {
 		t.Errorf("resource attributes (-want +got):\n%s", diff)

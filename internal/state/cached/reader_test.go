@@ -20,6 +20,7 @@ func TestTrimManagedFields_KeepsTimes(t *testing.T) {
 			{Manager: "spillway", Time: &metav1.Time{}, Subresource: "status"}}},
 		Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "clowd"}}},
 	}
+
 	pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", CreationTimestamp: written,
 		Annotations: map[string]string{v1alpha1.AnnotationPolicy: "p"}}}
 	steered, _ := policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Steer(pending)

@@ -49,6 +49,7 @@ func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings,
 			}
 		},
 	})
+
 	r.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "labels of peerings", ListWatch: informer.ListWatch(peerings, peerings, nil), Trim: trimToGrant,
 		Changed: func(oldObj, newObj *v1alpha1.Peering) {
@@ -59,6 +60,7 @@ func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings,
 			}
 		},
 	})
+
 	for _, kind := range []residency.Kind{residency.Secret, residency.ConfigMap} {
 		r.disabled[kind] = informer.New(informer.Options[*metav1.PartialObjectMetadata]{
 			Name: string(kind) + "s that stay at home", Trim: trimToRules,
@@ -72,6 +74,7 @@ func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings,
 			},
 		})
 	}
+
 	return r
 }
 

@@ -45,6 +45,7 @@ func newStorage(c Clients, rebuild func(namespace string)) *storage {
 		ListWatch: informer.ListWatch(objects, objects.Resource(corev1.SchemeGroupVersion.WithResource("persistentvolumes")), nil),
 		Trim:      trimPV, Changed: s.onPVChange, Indexers: cache.Indexers{cache.NamespaceIndex: transferredIndexFunc},
 	})
+
 	s.classes = informer.New(informer.Options[*storagev1.StorageClass]{
 		Name: "storage classes", ListWatch: informer.ListWatch(kube, kube.StorageV1().StorageClasses(), nil),
 		Changed: func(_, _ *storagev1.StorageClass) { s.notify() },
@@ -60,9 +61,11 @@ func trimPVC(pvc *corev1.PersistentVolumeClaim) {
 		Annotations: onlyKeys(pvc.Annotations, corev1.BetaStorageClassAnnotation, volumes.AnnotationSelectedNode,
 			v1alpha1.AnnotationTransferHold, v1alpha1.AnnotationOriginalClass),
 	}
+
 	if owner := metav1.GetControllerOfNoCopy(pvc); owner != nil {
 		meta.OwnerReferences = []metav1.OwnerReference{{UID: owner.UID, Controller: owner.Controller}}
 	}
+
 	*pvc = corev1.PersistentVolumeClaim{ObjectMeta: meta, Spec: corev1.PersistentVolumeClaimSpec{
 		StorageClassName: pvc.Spec.StorageClassName, VolumeName: pvc.Spec.VolumeName, DataSource: pvc.Spec.DataSource,
 		DataSourceRef: pvc.Spec.DataSourceRef,
@@ -104,6 +107,7 @@ func (s *storage) onPVChange(before, after *metav1.PartialObjectMetadata) {
 			peers[i], namespaces[i] = volumes.TransferredTo(pv)
 		}
 	}
+
 	if peers[0] != peers[1] || namespaces[0] != namespaces[1] {
 		for _, namespace := range namespaces {
 			if namespace != "" {

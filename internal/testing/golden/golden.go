@@ -31,6 +31,7 @@ func Compare(t *testing.T, name string, cases map[string]string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if *update {
 		stored.Files = nil
 		for _, name := range slices.Sorted(maps.Keys(cases)) {
@@ -42,15 +43,18 @@ func Compare(t *testing.T, name string, cases map[string]string) {
 		}
 		stored = txtar.Parse(text)
 	}
+
 	want := map[string]string{}
 	for _, file := range stored.Files {
 		want[file.Name] = string(file.Data)
 	}
+
 	got := map[string]string{}
 	for name, text := range cases {
 		// normalized as txtar stores it
 		got[name] = string(txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{{Name: name, Data: []byte(text)}}})).Files[0].Data)
 	}
+
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got (-update writes it):\n%s", diff)
 	}

@@ -113,15 +113,18 @@ func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer scraped.Add(c.collectMetrics)()
+
 	wg.Go(func() {
 		defer c.queue.ShutDown()
 		c.transfers.Run(ctx)
 	})
+
 	for {
 		name, shutdown := c.queue.Get()
 		if shutdown {
 			return
 		}
+
 		wg.Go(func() {
 			defer c.queue.Done(name)
 			err := c.reconcile(ctx, name)
@@ -143,6 +146,7 @@ func isOutdated(err error) bool { return apierrors.IsConflict(err) || apierrors.
 func (c *Controller) reconcile(ctx context.Context, name string) error {
 	getCtx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
+
 	t, err := orNil(c.cfg.Transfers.Get(getCtx, name, metav1.GetOptions{}))
 	if err != nil {
 		return err
@@ -152,6 +156,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) error {
 		c.queue.Forget(name)
 		return nil
 	}
+
 	p := c.paceOf(name)
 	step, err := c.plan(getCtx, t)
 	if err == nil {
@@ -163,6 +168,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) error {
 		}
 		return err
 	}
+
 	previous := p.step
 	p.step = describe(step)
 	switch {
@@ -177,6 +183,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) error {
 		c.queue.Forget(name)
 		c.queue.Add(name)
 	}
+
 	return nil
 }
 
@@ -185,8 +192,10 @@ func (c *Controller) take(ctx context.Context, step transfer.Step, p *pace) erro
 	if step.Kind == transfer.Wait || (step.Optional && time.Since(p.statusTime) < progressInterval) {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
+
 	if err := c.write(ctx, step); err != nil {
 		return err
 	}
@@ -197,6 +206,7 @@ func (c *Controller) take(ctx context.Context, step transfer.Step, p *pace) erro
 		p.statusTime = time.Now()
 		c.announce(step.Old.(*v1alpha1.VolumeTransfer), step.Object.(*v1alpha1.VolumeTransfer))
 	}
+
 	return nil
 }
 
@@ -214,5 +224,6 @@ func pollInterval(t *v1alpha1.VolumeTransfer, waited time.Duration) time.Duratio
 			return 0
 		}
 	}
+
 	return min(max(waited/10, 250*time.Millisecond), progressInterval)
 }

@@ -45,8 +45,10 @@ func (m *fakeMovers) Sync(ctx context.Context, spec movers.Spec) (movers.State, 
 		<-ctx.Done()
 		return movers.State{}, ctx.Err()
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.status.Connected = true
 	m.status.Checked = true
 	m.status.Current.CopiedBytes++
@@ -105,6 +107,7 @@ func newFixture(t *testing.T) *fixture {
 	f.peer = fake.NewSimpleClientset(&corev1.PersistentVolumeClaim{
 		ObjectMeta: object("tenant", "twin"), Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound},
 	})
+
 	scheme := runtime.NewScheme()
 	f.must(v1alpha1.AddToScheme(scheme))
 	tracker := clienttesting.NewObjectTracker(scheme, serializer.NewCodecFactory(scheme).UniversalDecoder())
@@ -113,10 +116,12 @@ func newFixture(t *testing.T) *fixture {
 		w, err := tracker.Watch(a.GetResource(), "")
 		return true, w, err
 	})
+
 	type (
 		item = v1alpha1.VolumeTransfer
 		list = v1alpha1.VolumeTransferList
 	)
+
 	f.cfg = Config{
 		Client: f.home, Movers: f.movers, Events: f.events, Log: zap.NewNop(),
 		Peerings: fakePeerings{peering: &v1alpha1.Peering{ObjectMeta: object("", "west"), Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}},
@@ -186,6 +191,7 @@ func (f *fixture) pass(d time.Duration) {
 				pv.Annotations[v1alpha1.AnnotationTwinName] = "twin"
 				f.must(f.home.Tracker().Add(pv))
 			}
+
 			pvc.Status.Phase = corev1.ClaimLost
 			if pv, err := pvs.Get(ctx, pvc.Spec.VolumeName, metav1.GetOptions{}); err == nil && pv.Spec.ClaimRef.Name == pvc.Name {
 				pvc.Status.Phase = corev1.ClaimBound
@@ -245,6 +251,7 @@ func TestController_LimitsProgressWrites(t *testing.T) {
 		f.pass(time.Second)
 		f.custom.ClearActions()
 		f.pass(20 * time.Second)
+
 		writes := len(slices.DeleteFunc(f.custom.Actions(), func(a clienttesting.Action) bool { return a.GetSubresource() != "status" }))
 		if s := f.status("data"); writes < 5 || writes > 10 || s.Progress.CopiedBytes == 0 {
 			t.Errorf("%d status writes in 20 s, want 5 to 10; status %+v", writes, s)
@@ -265,6 +272,7 @@ func TestController_ReportsAndRetriesAFailedWrite(t *testing.T) {
 		if s := f.status("data"); s.Reason != v1alpha1.ReasonTransferRequestFailed || !strings.Contains(s.Message, "exceeded quota") {
 			t.Errorf("status %+v does not report the quota", s)
 		}
+
 		f.pass(time.Minute)
 		if s := f.status("data"); s.Phase != v1alpha1.TransferCopying || s.Reason != "" {
 			t.Errorf("status %+v, want Copying", s)
@@ -311,6 +319,7 @@ func TestListTwinPods(t *testing.T) {
 			VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: pvc}},
 		}}}}))
 	}
+
 	pods, err := New(f.cfg).listTwinPods(t.Context(), "west", &v1alpha1.VolumeTransfer{
 		Status: v1alpha1.VolumeTransferStatus{Volumes: []v1alpha1.TransferVolume{{PVC: "data", SourceTwin: "twin"}}},
 	})

@@ -27,6 +27,7 @@ func (c *Controller) readPods(ctx context.Context, t *v1alpha1.VolumeTransfer, f
 		}
 		return page, err
 	}
+
 	f.Pods, err = listAll(ctx, list, func(pod *corev1.Pod) bool { return transfer.Mounts(&pod.Spec, pvcs...) })
 	if err != nil {
 		return fmt.Errorf("list pods of namespace %s: %w", t.Spec.Namespace, err)
@@ -34,12 +35,14 @@ func (c *Controller) readPods(ctx context.Context, t *v1alpha1.VolumeTransfer, f
 	if phase := t.Status.Phase; t.Spec.From == "" && !phase.IsCommitted() && phase != v1alpha1.TransferAborting {
 		c.readDeletedPods(ctx, t, f, resourceVersion)
 	}
+
 	var nodes []string
 	for _, pod := range t.Status.Pods {
 		if pod.GoneTime != nil {
 			nodes = append(nodes, pod.Node)
 		}
 	}
+
 	f.Nodes, err = getAll(ctx, "node", core.Nodes().Get, nodes)
 	return err
 }
@@ -58,8 +61,10 @@ func (c *Controller) readDeletedPods(ctx context.Context, t *v1alpha1.VolumeTran
 	if p.podsResourceVersion == "" {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	for _, tracked := range deleted {
 		pod, err := c.lastState(ctx, t.Spec.Namespace, tracked, p.podsResourceVersion)
 		if err != nil {
@@ -78,6 +83,7 @@ func (c *Controller) lastState(ctx context.Context, namespace string, tracked v1
 	if err != nil {
 		return nil, err
 	}
+
 	last, err := watchtools.UntilWithoutRetry(ctx, w, func(e watch.Event) (bool, error) {
 		pod, ok := e.Object.(*corev1.Pod)
 		if !ok {
@@ -88,5 +94,6 @@ func (c *Controller) lastState(ctx context.Context, namespace string, tracked v1
 	if err != nil {
 		return nil, err
 	}
+
 	return last.Object.(*corev1.Pod), nil
 }

@@ -30,6 +30,7 @@ func (c *Controller) plan(ctx context.Context, t *v1alpha1.VolumeTransfer) (tran
 		Now: serverclock.Home.Now(), Nonce: rand.Text(),
 		ListTwinPVCs: map[string]transfer.Result[[]*corev1.PersistentVolumeClaim]{},
 	}
+
 	readers := []func(context.Context, *v1alpha1.VolumeTransfer, *transfer.Facts) error{c.readVolumes, c.readPods, c.readWorkload}
 	switch phase := t.Status.Phase; {
 	case transfer.IsFinished(t):
@@ -44,11 +45,13 @@ func (c *Controller) plan(ctx context.Context, t *v1alpha1.VolumeTransfer) (tran
 	case !phase.IsCommitted() && phase != v1alpha1.TransferAborting:
 		readers = append(readers, c.readPeer)
 	}
+
 	for _, read := range readers {
 		if err := read(ctx, t, f); err != nil {
 			return transfer.Step{}, err
 		}
 	}
+
 	for {
 		step := transfer.Plan(t, f)
 		if !step.Kind.IsQuery() {
@@ -79,6 +82,7 @@ func getAll[T any](ctx context.Context, kind string, get func(context.Context, s
 			objects[name] = o
 		}
 	}
+
 	return objects, nil
 }
 
@@ -113,6 +117,7 @@ func (c *Controller) readWorkload(ctx context.Context, t *v1alpha1.VolumeTransfe
 		}
 		return err
 	}
+
 	found, err := getAll(ctx, "StatefulSet", apps.StatefulSets(t.Spec.Namespace).Get, []string{name})
 	if found[name] != nil {
 		f.Workload = transfer.FromStatefulSet(found[name])
@@ -133,6 +138,7 @@ func (c *Controller) readPeer(ctx context.Context, t *v1alpha1.VolumeTransfer, f
 	if err != nil {
 		return fmt.Errorf("get Peering %s: %w", name, err)
 	}
+
 	if peering == nil || peering.Spec.Borrow == nil || peering.DeletionTimestamp != nil {
 		// The virtual nodes stay until their pods and volumes have been removed or given up.
 		nodes, err := c.cfg.Client.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + name, Limit: 1})
@@ -143,9 +149,11 @@ func (c *Controller) readPeer(ctx context.Context, t *v1alpha1.VolumeTransfer, f
 			Refusal: "this cluster does not borrow from peer " + name + ": run spillway peer"}
 		return nil
 	}
+
 	if t.Spec.To == "" {
 		return nil
 	}
+
 	namespaces, err := getAll(ctx, "namespace", c.cfg.Client.CoreV1().Namespaces().Get, []string{t.Spec.Namespace})
 	if ns := namespaces[t.Spec.Namespace]; ns != nil {
 		f.Peer.Refusal = residency.Check(ns, peering).Message
@@ -160,10 +168,12 @@ func (c *Controller) readMigration(ctx context.Context, t *v1alpha1.VolumeTransf
 		f.MigrationGone = uid == ""
 		return nil
 	}
+
 	found, err := getAll(ctx, "Migration", c.cfg.Migrations(t.Spec.Namespace).Get, []string{name})
 	if found[name] != nil {
 		f.MigrationUID = found[name].UID
 	}
+
 	f.MigrationGone = found[name] == nil || string(f.MigrationUID) != uid
 	return err
 }
@@ -172,6 +182,7 @@ func (c *Controller) readMigration(ctx context.Context, t *v1alpha1.VolumeTransf
 func (c *Controller) answer(ctx context.Context, t *v1alpha1.VolumeTransfer, query transfer.Step, f *transfer.Facts) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+
 	switch query.Kind {
 	case transfer.SyncMovers:
 		f.SyncMovers = transfer.ResultOf(c.cfg.Movers.Sync(ctx, query.Movers))
@@ -207,10 +218,12 @@ func (c *Controller) listTwinPods(ctx context.Context, peer string, t *v1alpha1.
 	if err != nil {
 		return nil, err
 	}
+
 	var pvcs []string
 	for i := range t.Status.Volumes {
 		pvcs = append(pvcs, t.Status.Volumes[i].SourceTwin)
 	}
+
 	found := 0
 	pods, err := listAll(ctx, remote.CoreV1().Pods(tenant).List, func(pod *corev1.Pod) bool {
 		if !transfer.Mounts(&pod.Spec, pvcs...) {
@@ -219,6 +232,7 @@ func (c *Controller) listTwinPods(ctx context.Context, peer string, t *v1alpha1.
 		found++
 		return found <= maxTwinPods
 	})
+
 	if found > maxTwinPods {
 		return nil, fmt.Errorf("more than %d pods mount the source", maxTwinPods)
 	}
@@ -233,12 +247,14 @@ func (c *Controller) listTwinPVCs(ctx context.Context, peer, namespace string, v
 	if err != nil {
 		return nil, err
 	}
+
 	var names []string
 	for _, pv := range volumes {
 		if name := pv.Annotations[v1alpha1.AnnotationTwinName]; name != "" && pv.Labels[v1alpha1.LabelPeer] == peer {
 			names = append(names, name)
 		}
 	}
+
 	twins, err := getAll(ctx, "PVC", remote.CoreV1().PersistentVolumeClaims(tenant).Get, names)
 	return slices.Collect(maps.Values(twins)), err
 }

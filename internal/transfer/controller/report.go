@@ -65,6 +65,7 @@ func (c *Controller) announce(before, after *v1alpha1.VolumeTransfer) {
 	default:
 		return
 	}
+
 	for _, pvc := range after.Spec.PVCs {
 		c.cfg.Events.Eventf(&corev1.ObjectReference{
 			APIVersion: "v1", Kind: "PersistentVolumeClaim", Namespace: after.Spec.Namespace, Name: pvc.Name, UID: pvc.UID,

@@ -30,6 +30,7 @@ func describe(step transfer.Step) string {
 	case *corev1.Pod:
 		kind = "pod"
 	}
+
 	return fmt.Sprintf("%s %s %s", step.Kind, kind, step.Object.GetName())
 }
 
@@ -58,6 +59,7 @@ func (c *Controller) write(ctx context.Context, step transfer.Step) error {
 	if err != nil && (!apierrors.IsNotFound(err) || step.Kind == transfer.Create || step.Kind == transfer.PatchStatus) {
 		return fmt.Errorf("%s: %w", describe(step), err)
 	}
+
 	return nil
 }
 
@@ -82,10 +84,12 @@ func writeObject[T transfer.Object](ctx context.Context, client objectClient[T],
 		_, err := statuspatch.Replace(ctx, client, old, old.Status, step.Object.(*v1alpha1.VolumeTransfer).Status)
 		return err
 	}
+
 	patch, err := guardedPatch(step.Old, o)
 	if err != nil {
 		return err
 	}
+
 	_, err = client.Patch(ctx, o.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	return err
 }
@@ -99,6 +103,7 @@ func guardedPatch(old, changed transfer.Object) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	after, err := json.Marshal(changed)
 	if err != nil {
 		return nil, err

@@ -72,6 +72,7 @@ func (b *block) read(fd int, index, size int64) error {
 		}
 		n += m
 	}
+
 	for i := 0; i*pageSize < len(b.data); i++ {
 		// A page is all zeros if it starts with one, and each byte equals the next.
 		page := b.data[i*pageSize : min((i+1)*pageSize, len(b.data))]
@@ -96,13 +97,16 @@ func eachRun(pages uint16, size int, visit func(start, end int, isSet bool) erro
 		if isSet {
 			count = bits.TrailingZeros16(^pages)
 		}
+
 		end := min(start+count*pageSize, size)
 		if err := visit(start, end, isSet); err != nil {
 			return err
 		}
+
 		start = end
 		pages = pages >> count
 	}
+
 	return nil
 }
 
@@ -118,11 +122,13 @@ func eachExtent(fd int, offset, size int64, visit func(start, end int64) error) 
 		} else if err != nil {
 			return os.NewSyscallError("seek", err)
 		}
+
 		offset = min(max(offset, start+1), size)
 		if err := visit(start, offset); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -154,6 +160,7 @@ func (q *hashQueue) get() (*block, error) {
 	if len(q.free) == 0 {
 		return &block{}, nil
 	}
+
 	b := q.free[len(q.free)-1]
 	q.free = q.free[:len(q.free)-1]
 	b.data = nil

@@ -23,6 +23,7 @@ func (v volume) space() (free usage, unit int64, err error) {
 	if err := unix.Fstatfs(v.fd, &fs); err != nil {
 		return usage{}, 0, fileError(v.path, os.NewSyscallError("statfs", err))
 	}
+
 	// A file system without a limit reports a total of 0.
 	const unlimited = 1 << 60
 	size := max(int64(fs.Frsize), 1)
@@ -33,6 +34,7 @@ func (v volume) space() (free usage, unit int64, err error) {
 	if fs.Files != 0 {
 		free.inodes = int64(min(fs.Ffree, unlimited))
 	}
+
 	return free, min(size, pageSize), nil // network file systems report their transfer size
 }
 
@@ -61,6 +63,7 @@ func (v volume) used(ctx context.Context) (usage, error) {
 		if n.hasLinks() {
 			linked[n.id()] = true
 		}
+
 		used.inodes++
 		if n.kind() == unix.S_IFDIR {
 			_ = n.eachChild(noEntry, count)
@@ -69,6 +72,7 @@ func (v volume) used(ctx context.Context) (usage, error) {
 		}
 		return nil
 	}
+
 	err := (&node{dir: v.fd, name: "."}).eachChild(noEntry, count)
 	return used, fileError(v.path, err)
 }
@@ -80,10 +84,12 @@ func (l *listing) checkSpace(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		need := l.needs(number, unit)
 		if need.bytes <= free.bytes && need.inodes <= free.inodes {
 			continue
 		}
+
 		used, err := v.used(ctx)
 		switch {
 		case err != nil:
@@ -96,6 +102,7 @@ func (l *listing) checkSpace(ctx context.Context) error {
 				v.path, need.inodes, free.inodes+used.inodes)
 		}
 	}
+
 	return nil
 }
 
@@ -107,6 +114,7 @@ func (l *listing) checkRestricted(uid int, groups []int) error {
 		if e.Parent == noEntry || e.Link != 0 {
 			continue
 		}
+
 		xattrs, _ := parseXattrs(e.xattrs())
 		switch {
 		case int(e.UID) != uid || !slices.Contains(groups, int(e.GID)):
@@ -118,6 +126,7 @@ func (l *listing) checkRestricted(uid int, groups []int) error {
 			return fatalf("%s has file capabilities; %s", l.pathOf(int32(i)), advice)
 		}
 	}
+
 	return nil
 }
 
@@ -141,6 +150,7 @@ func (t *target) check(ctx context.Context, restricted bool) error {
 			return fmt.Errorf("another process has locked %s; waiting for it to end", v.path)
 		}
 	}
+
 	if restricted {
 		groups, err := os.Getgroups()
 		if err != nil {
@@ -150,5 +160,6 @@ func (t *target) check(ctx context.Context, restricted bool) error {
 			return err
 		}
 	}
+
 	return t.list.checkSpace(ctx)
 }

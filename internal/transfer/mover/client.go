@@ -47,6 +47,7 @@ func NewClient(address string, keys Keys) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &Client{address: address, http: &http.Client{
 		Transport: &http.Transport{
 			TLSClientConfig: config, DisableKeepAlives: true, MaxResponseHeaderBytes: maxControlBytes,
@@ -78,19 +79,23 @@ func (c *Client) call(ctx context.Context, method, path string, argument any) (*
 	if err != nil {
 		return nil, fmt.Errorf("encode request to mover: %w", err)
 	}
+
 	request, err := http.NewRequestWithContext(ctx, method, "https://"+c.address+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("call mover: %w", err)
 	}
+
 	response, err := c.http.Do(request)
 	if err != nil {
 		return nil, fmt.Errorf("call mover: %w", err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	if response.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(response.Body, 256)) // the code is enough without it
 		return nil, fmt.Errorf("call mover: status %d: %s", response.StatusCode, bytes.TrimSpace(text))
 	}
+
 	status := &Status{}
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxControlBytes)).Decode(status); err != nil {
 		return nil, fmt.Errorf("read status of mover: %w", err)

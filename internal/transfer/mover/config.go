@@ -70,9 +70,11 @@ func (c Config) Args() []string {
 	if c.Restricted {
 		args = append(args, "--restricted")
 	}
+
 	if c.Listen != "" {
 		args = append(args, "--listen="+c.Listen)
 	}
+
 	for _, dir := range c.Volumes {
 		args = append(args, "--volume="+dir)
 	}

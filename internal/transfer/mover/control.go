@@ -41,6 +41,7 @@ func (h *home) controlHandler() http.Handler {
 			_, _ = w.Write(encode(h.currentStatus())) // the controller asks again
 		})
 	}
+
 	handle("GET "+statusPath, func(*json.Decoder) error { return nil })
 	handle("PUT "+settingsPath, func(body *json.Decoder) error {
 		var settings Settings
@@ -53,6 +54,7 @@ func (h *home) controlHandler() http.Handler {
 		h.configure(settings)
 		return nil
 	})
+
 	handle("PUT "+finalRoundPath, func(body *json.Decoder) error {
 		var nonce string
 		if err := body.Decode(&nonce); err != nil || nonce == "" || len(nonce) > maxNonceBytes {

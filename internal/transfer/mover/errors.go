@@ -55,6 +55,7 @@ func fileError(path string, err error) error {
 		unix.ENAMETOOLONG, unix.EILSEQ):
 		return fatalf("%s: %w; use a StorageClass that supports this", path, err)
 	}
+
 	return fmt.Errorf("%s: %w", path, err)
 }
 

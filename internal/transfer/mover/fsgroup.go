@@ -19,8 +19,10 @@ func (l *listing) checkFSGroup(fsGroup int64) error {
 			applied = unix.Fstat(l.volumeOf(int32(i)).fd, &top) == nil && int64(top.Gid) == fsGroup && top.Mode&unix.S_ISGID != 0
 			continue
 		}
+
 		changes := (e.kind() == unix.S_IFREG && e.Mode&filePermissions != filePermissions) ||
 			(e.kind() == unix.S_IFDIR && e.Mode&dirPermissions != dirPermissions)
+
 		// A file that only its owner can read, such as a key, is the most telling example.
 		isPrivate := func(e *entry) bool { return e.kind() == unix.S_IFREG && e.Mode&0o077 == 0 }
 		isBetterExample := found == noEntry || (isPrivate(e) && !isPrivate(l.entries[found]))
@@ -28,9 +30,11 @@ func (l *listing) checkFSGroup(fsGroup int64) error {
 			found = int32(i)
 		}
 	}
+
 	if found == noEntry {
 		return nil
 	}
+
 	return fatalf("the source's storage ignores the pod's fsGroup, but the destination may apply it: %s has mode %04o, and would "+
 		"become writable for group %d. Programs such as PostgreSQL then refuse to start. Remove fsGroup from the workload, or add "+
 		"--skip-checks=FSGroup if that does no harm", l.pathOf(found), l.entries[found].Mode&0o7777, fsGroup)

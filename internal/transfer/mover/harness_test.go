@@ -272,6 +272,7 @@ func (p *pipe) try(final bool) (progress, error) {
 	if remote.config.Home {
 		home, remote, homeSession, remoteSession = remote, home, remoteSession, homeSession
 	}
+
 	var follower sync.WaitGroup
 	follower.Go(func() {
 		defer remoteSession.close()
@@ -279,9 +280,11 @@ func (p *pipe) try(final bool) (progress, error) {
 	})
 	defer follower.Wait()
 	defer homeSession.close()
+
 	if err := homeSession.greet(); err != nil {
 		return progress{}, err
 	}
+
 	p.options.Round = 1
 	p.options.Final = final
 	source, target, err := home.leadRound(homeSession, p.options)

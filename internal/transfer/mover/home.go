@@ -60,15 +60,18 @@ func (h *home) run(ctx context.Context, listener net.Listener) error {
 func (h *home) attempt(ctx context.Context) {
 	ctx, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
+
 	h.mu.Lock()
 	h.interrupt = interrupt
 	address := h.settings.PeerAddress
 	nonce := h.status.Current.Nonce
 	h.mu.Unlock()
+
 	var err error
 	if address != "" {
 		err = h.runSession(ctx, address, nonce)
 	}
+
 	h.endSession(nonce, err, context.Cause(ctx))
 	wait(ctx, h.timing.retry)
 }
@@ -79,22 +82,27 @@ func (h *home) runSession(ctx context.Context, address, nonce string) error {
 	if err != nil {
 		return connectionError(err)
 	}
+
 	s := h.openSession(ctx, conn)
 	defer s.close()
+
 	if err := s.greet(); err != nil {
 		return err
 	}
+
 	for {
 		for h.isPaused() && nonce == "" {
 			if !wait(s.ctx, throttleStep) {
 				return s.err()
 			}
 		}
+
 		round, ok := h.startRound(s, nonce)
 		if !ok {
 			<-s.ctx.Done()
 			return s.err()
 		}
+
 		source, target, err := h.leadRound(s, round)
 		if err != nil {
 			return err
@@ -113,10 +121,12 @@ func (m *mover) leadRound(s *session, round start) (source, target string, err e
 	if err := s.send(frameStart, encode(round)); err != nil {
 		return "", "", err
 	}
+
 	own, err := m.copyRound(s, round)
 	if err != nil {
 		return "", "", err
 	}
+
 	var other string
 	if err := s.expect(frameResult, &other); err != nil || !round.Final {
 		return "", "", err
@@ -127,6 +137,7 @@ func (m *mover) leadRound(s *session, round start) (source, target string, err e
 	if m.config.Role == Sender {
 		return own, other, nil
 	}
+
 	return other, own, nil
 }
 
@@ -146,9 +157,11 @@ func (s Settings) limits() *limits { return &limits{s.BandwidthLimit, s.ReadLimi
 func (h *home) startRound(s *session, nonce string) (start, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.status.isIdle() || nonce != h.status.Current.Nonce {
 		return start{}, false
 	}
+
 	h.rounds++
 	h.session = s
 	h.started = time.Now()
@@ -164,9 +177,11 @@ func (h *home) startRound(s *session, nonce string) (start, bool) {
 func (h *home) finishRound(s *session, source, target string) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.session != s { // a new nonce has replaced the round
 		return 0
 	}
+
 	h.refreshLocked()
 	h.session = nil
 	h.status.Error = ""
@@ -177,6 +192,7 @@ func (h *home) finishRound(s *session, source, target string) time.Duration {
 	if round.Nonce != "" || h.outdated {
 		return 0
 	}
+
 	finished := append(h.status.Finished, *round)
 	h.status.Finished = finished[max(len(finished)-maxFinishedRounds, 0):]
 	if skips := round.Skips; skips.Settling { // a round before then could prove nothing
@@ -198,11 +214,13 @@ func pauseAfter(finished []Round, minPause time.Duration) time.Duration {
 func (h *home) endSession(nonce string, err, interruption error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.refreshLocked()
 	h.session = nil
 	if errors.Is(interruption, errFinalRound) { // the next session follows at once
 		return
 	}
+
 	// The receiver may have lost its sums, so the rounds so far no longer predict the next.
 	h.status.Connected = false
 	h.status.Finished = nil
@@ -213,10 +231,12 @@ func (h *home) endSession(nonce string, err, interruption error) {
 	if interruption != nil && !isFatal(err) {
 		return
 	}
+
 	text := message(err.Error())
 	if text != h.status.Error {
 		h.log.Warn("session ended", zap.Error(err), zap.Bool("fatal", isFatal(err)))
 	}
+
 	h.status.Error = text
 	h.status.Fatal = isFatal(err)
 }
@@ -227,6 +247,7 @@ func (h *home) refreshLocked() {
 	if h.session == nil {
 		return
 	}
+
 	now := time.Now()
 	round := &h.status.Current
 	p := h.session.currentProgress()
@@ -234,15 +255,18 @@ func (h *home) refreshLocked() {
 	if p.Round != round.Number {
 		return
 	}
+
 	round.Duration = round.Duration - min(max(p.Throttled, 0), round.Duration)
 	round.Skips = p.Skips
 	if p.Checked || p.Total > 0 {
 		round.TotalBytes = min(max(p.Total, 0), maxBytes)
 	}
+
 	copied := max(min(p.Copied, round.TotalBytes), round.CopiedBytes)
 	if copied > round.CopiedBytes {
 		h.status.Error = ""
 	}
+
 	sent := min(max(p.Sent, round.SentBytes), maxBytes)
 	h.status.SentBytes += sent - round.SentBytes
 	h.status.Checked = h.status.Checked || p.Checked
@@ -267,6 +291,7 @@ func (h *home) currentStatus() Status {
 func (h *home) configure(settings Settings) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if settings.PeerAddress != h.settings.PeerAddress {
 		h.interrupt(errNewAddress)
 	}
@@ -274,6 +299,7 @@ func (h *home) configure(settings Settings) {
 		h.status.Finished = nil
 		h.outdated = true
 	}
+
 	h.settings = settings
 	if h.session != nil {
 		h.session.limits.Store(settings.limits())
@@ -283,9 +309,11 @@ func (h *home) configure(settings Settings) {
 func (h *home) startFinalRound(nonce string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if nonce == h.status.Current.Nonce {
 		return
 	}
+
 	h.refreshLocked()
 	h.session = nil
 	h.status.Error = ""

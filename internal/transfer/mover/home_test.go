@@ -81,11 +81,13 @@ func newTransfer(t *testing.T, homeRole Role) *transfer {
 		sources: [2]tree{newTree(t), newTree(t)}, targets: [2]tree{newTree(t), newTree(t)},
 	}
 	x.homeKeys, x.remoteKeys, x.controllerKeys = NewKeys()
+
 	x.home = Config{Role: Sender, Volumes: []string{x.sources[0].root, x.sources[1].root}}
 	x.remote = Config{Role: Receiver, Volumes: []string{x.targets[0].root, x.targets[1].root}}
 	if homeRole == Receiver {
 		x.home, x.remote = x.remote, x.home
 	}
+
 	x.home.Home = true
 	x.sources[0].write("f", noise(1, 2*mib))
 	x.sources[1].write("d/f", noise(2, mib))
@@ -104,6 +106,7 @@ func (x *transfer) run(config Config, keys Keys) (address string, stop func()) {
 		must(x.t, <-done)
 		m.close()
 	})
+
 	x.t.Cleanup(stop)
 	return listener.Addr().String(), stop
 }
@@ -184,6 +187,7 @@ func TestMovers_LimitTheBandwidthUntilItIsLifted(t *testing.T) {
 				if s.SentBytes != 0 {
 					t.Errorf("sent %d bytes", s.SentBytes)
 				}
+
 				lift(x)
 				x.expectEqual()
 			})
@@ -202,6 +206,7 @@ func TestMovers_ReadNothingWhilePausedOrLimited(t *testing.T) {
 				x.await("a round ends", hasFinished)
 				settings.PeerAddress = x.remoteAddress
 				x.configure(settings)
+
 				var last Round
 				since := time.Now()
 				s := x.await("the rounds stand still", func(s *Status) bool {
@@ -214,6 +219,7 @@ func TestMovers_ReadNothingWhilePausedOrLimited(t *testing.T) {
 				if settings.Paused && len(s.Finished) > 0 {
 					t.Error("a round from before the pause still predicts the final one")
 				}
+
 				x.configure(Settings{PeerAddress: x.remoteAddress})
 				x.await("another round ends", func(s *Status) bool { return hasFinished(s) && s.Current.Number > last.Number })
 				x.configure(settings)
@@ -270,6 +276,7 @@ func TestMovers_RecoverFromADeadTunnelInTheFinalRound(t *testing.T) {
 		x.startRemote()
 		x.silence = 2 * time.Second // only at home: the other end must give up its session for the new one
 		x.startHome()
+
 		tunnel := listen(t)
 		go func() {
 			for bytes := int64(mib); ; bytes = 1 << 40 {
@@ -277,10 +284,12 @@ func TestMovers_RecoverFromADeadTunnelInTheFinalRound(t *testing.T) {
 				if err != nil {
 					return
 				}
+
 				out, err := net.Dial("tcp", x.remoteAddress)
 				if err != nil {
 					return
 				}
+
 				context.AfterFunc(t.Context(), func() {
 					cut(in)
 					cut(out)
@@ -291,6 +300,7 @@ func TestMovers_RecoverFromADeadTunnelInTheFinalRound(t *testing.T) {
 				go func() { _, _ = io.Copy(out, dropping{in, budget, t.Context().Done()}) }()
 			}
 		}()
+
 		must(t, x.client.StartFinalRound(t.Context(), "a"))
 		x.configure(Settings{PeerAddress: tunnel.Addr().String()})
 		if s := x.finalRound("a"); s.Current.Number < 2 || s.Error != "" {
@@ -307,10 +317,12 @@ func TestMovers_StopAfterAFatalErrorUntilANewNonce(t *testing.T) {
 		x.start(0)
 		x.await("the error is fatal", func(s *Status) bool { return s.Fatal })
 		x.sources[1].remove("d/d")
+
 		s := x.await("there is a new session", func(s *Status) bool { return s.Connected })
 		if !s.Fatal || s.Checked || s.Current.Number != 1 || !strings.Contains(s.Error, "nested directories") {
 			t.Errorf("status = %+v", s)
 		}
+
 		x.finalRound("a")
 		x.expectEqual()
 	})
@@ -345,6 +357,7 @@ func TestMovers_AcceptOnlyPinnedKeys(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("the peer's mover cannot command", func(t *testing.T) {
 		x := newTransfer(t, Sender)
 		x.startHome()
@@ -352,6 +365,7 @@ func TestMovers_AcceptOnlyPinnedKeys(t *testing.T) {
 			t.Error("it got the status")
 		}
 	})
+
 	t.Run("idle connections do not keep home out", func(t *testing.T) {
 		x := newTransfer(t, Sender)
 		x.startRemote()
@@ -361,6 +375,7 @@ func TestMovers_AcceptOnlyPinnedKeys(t *testing.T) {
 			must(t, err)
 			defer cut(conn)
 		}
+
 		x.configure(Settings{PeerAddress: x.remoteAddress})
 		x.finalRound("a")
 	})
@@ -398,6 +413,7 @@ func TestThrottle_KeepsTheRate(t *testing.T) {
 			now = now.Add(delay)
 		}
 	}
+
 	if got := now.Sub(begin).Round(time.Millisecond); got != 10*time.Second-throttleStep {
 		t.Errorf("10 MiB at 1 MiB/s take %v of virtual time", got)
 	}

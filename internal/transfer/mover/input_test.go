@@ -107,6 +107,7 @@ func invalidInputsOfReceiver() map[string][]byte {
 		change(&e)
 		return wireListing(e)
 	}
+
 	return map[string][]byte{
 		"no top directory":             wire(frameListed, nil),
 		"a second volume":              wireListing(testEntry(noEntry, ".", unix.S_IFDIR)),
@@ -149,6 +150,7 @@ func invalidInputsOfSender() map[string][]byte {
 		"sums out of order":      wireSums(position{1, 1}, position{1, 0}),
 		"a block for the sender": wireBlock(1, 0, "abc"),
 	}
+
 	for name, input := range out {
 		out[name] = append(wire(frameReady, nil), input...)
 	}
@@ -166,6 +168,7 @@ func TestInput_IsRejectedIfInvalid(t *testing.T) {
 			})
 		}
 	}
+
 	if err := readFrame(bytes.NewReader(wire(frameBlock, make([]byte, maxFrameBytes+1))), &frame{}); !errors.Is(err, errProtocol) {
 		t.Errorf("a frame that is too long: error = %v", err)
 	}
@@ -198,6 +201,7 @@ func TestListing_RefusesWhatExceedsALimit(t *testing.T) {
 			expectError(t, err, true, row.want)
 		})
 	}
+
 	t.Run("data", func(t *testing.T) {
 		d := newTree(t)
 		d.write("f", noise(1, blockSize+1))
@@ -238,6 +242,7 @@ func FuzzFrames(f *testing.F) {
 			if text := parseFailure(f).Error(); len(text) > maxMessageBytes {
 				t.Errorf("an error of %d bytes", len(text))
 			}
+
 			if e, err := parseEntry(f.payload); err == nil && l.add(e) == nil {
 				l.pathOf(int32(len(l.entries) - 1))
 				if !bytes.Equal(e.appendTo(nil), f.payload) {
@@ -252,6 +257,7 @@ func FuzzControl(f *testing.F) {
 	for _, body := range []string{`{"peerAddress":"[::1]:1","bandwidthLimit":-1}`, `{"peerAddress":"name:1"}`, `"nonce"`, `""`} {
 		f.Add(body)
 	}
+
 	f.Fuzz(func(t *testing.T, body string) {
 		h := &home{interrupt: func(error) {}}
 		for _, path := range []string{settingsPath, finalRoundPath} {

@@ -28,6 +28,7 @@ func NewKeys() (home, remote, controller Keys) {
 		_, _ = rand.Read(seed) // never fails
 		return seed, ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey)
 	}
+
 	homeSeed, homePublic := generate()
 	remoteSeed, remotePublic := generate()
 	controllerSeed, controllerPublic := generate()
@@ -42,6 +43,7 @@ func (c Config) ReadKeys() (Keys, error) {
 	if c.Home {
 		names = append(names, controllerKey)
 	}
+
 	keys := Keys{}
 	for _, name := range names {
 		data, err := os.ReadFile(filepath.Join(c.KeysDir, name))
@@ -58,6 +60,7 @@ func (k Keys) tlsConfig(trusted string) (*tls.Config, error) {
 	if len(k[ownKey]) != ed25519.SeedSize || len(k[trusted]) != ed25519.PublicKeySize {
 		return nil, fmt.Errorf("the items %s and %s must be Ed25519 keys of 32 bytes", ownKey, trusted)
 	}
+
 	private := ed25519.NewKeyFromSeed(k[ownKey])
 	pinned := ed25519.PublicKey(k[trusted])
 	template := &x509.Certificate{}
@@ -65,6 +68,7 @@ func (k Keys) tlsConfig(trusted string) (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create certificate: %w", err)
 	}
+
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		Certificates:           []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: private}},

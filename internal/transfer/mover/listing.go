@@ -88,15 +88,18 @@ func (e *entry) isValid() bool {
 	} else if !isValidEntryName(e.name) {
 		return false
 	}
+
 	if e.Link != 0 {
 		return *e == entry{header: header{Parent: e.Parent, Link: e.Link}, name: e.name}
 	}
+
 	_, validXattrs := parseXattrs(e.xattrs())
 	validMode := e.Mode&^(unix.S_IFMT|0o7777) == 0
 	validSize := e.Data >= 0 && e.Data <= min(e.Size, maxBytes) && e.Size <= maxFileSize
 	if !validXattrs || !validMode || !validSize || e.Nanoseconds >= 1e9 {
 		return false
 	}
+
 	switch e.kind() {
 	case unix.S_IFREG:
 		return true
@@ -105,6 +108,7 @@ func (e *entry) isValid() bool {
 	case unix.S_IFLNK:
 		return e.Size == 0 && e.extra != "" && len(e.extra) < unix.PathMax && !strings.Contains(e.extra, "\x00")
 	}
+
 	return false
 }
 
@@ -122,12 +126,14 @@ func (l *listing) add(e entry) error {
 	if !e.isValid() || !l.canFollow(&e) {
 		return fmt.Errorf("%w: entry %d is malformed or out of order", errProtocol, len(l.entries))
 	}
+
 	index := int32(len(l.entries))
 	if index > 0 && e.extra == l.entries[index-1].extra {
 		e.extra = l.entries[index-1].extra // many files inherit one ACL: keep one copy
 	} else {
 		l.textBytes += len(e.extra)
 	}
+
 	l.textBytes += len(e.name)
 	l.branch = append(l.branch[:slices.Index(l.branch, e.Parent)+1], index)
 	switch {
@@ -138,9 +144,11 @@ func (l *listing) add(e entry) error {
 	case len(l.branch) > maxDepth:
 		return fatalf("%s exceeds the limit of %d nested directories", l.path(e.Parent, e.name), maxDepth)
 	}
+
 	if e.Parent == noEntry {
 		l.tops = append(l.tops, index)
 	}
+
 	l.entries = append(l.entries, &e)
 	return nil
 }
@@ -151,6 +159,7 @@ func (l *listing) canFollow(e *entry) bool {
 	if e.Parent == noEntry {
 		return len(l.tops) < len(l.volumes)
 	}
+
 	depth := slices.Index(l.branch, e.Parent)
 	if depth < 0 || l.entries[e.Parent].kind() != unix.S_IFDIR {
 		return false
@@ -161,6 +170,7 @@ func (l *listing) canFollow(e *entry) bool {
 	if e.Link == 0 {
 		return true
 	}
+
 	return e.Link > l.branch[0] && int(e.Link) < len(l.entries) &&
 		l.entries[e.Link].Link == 0 && l.entries[e.Link].kind() != unix.S_IFDIR
 }

@@ -43,15 +43,18 @@ func parseXattrs(text string) ([]xattr, bool) {
 		if !isCopied(name) || name <= previous || len(rest) < 4 {
 			return nil, false
 		}
+
 		size := binary.BigEndian.Uint32([]byte(rest[:4]))
 		rest = rest[4:]
 		if int64(size) > int64(len(rest)) {
 			return nil, false
 		}
+
 		out = append(out, xattr{name, rest[:size]})
 		previous = name
 		text = rest[size:]
 	}
+
 	return out, true
 }
 
@@ -65,6 +68,7 @@ func readSized(read func([]byte) (int, error)) ([]byte, error) {
 	if err != nil || size == 0 {
 		return nil, err
 	}
+
 	out := make([]byte, size)
 	if size, err = read(out); errors.Is(err, unix.ERANGE) {
 		return nil, errChanged
@@ -82,6 +86,7 @@ func (n *node) readXattrs() (string, error) {
 	} else if err != nil || len(list) == 0 {
 		return "", os.NewSyscallError("list extended attributes", err)
 	}
+
 	var out []byte
 	for _, name := range slices.Sorted(strings.SplitSeq(string(list), "\x00")) {
 		if !isCopied(name) {
@@ -93,6 +98,7 @@ func (n *node) readXattrs() (string, error) {
 		}
 		out = appendXattr(out, name, value)
 	}
+
 	return string(out), nil
 }
 
@@ -112,6 +118,7 @@ func (n *node) entry() (entry, error) {
 	case unix.S_IFREG:
 		e.Size = n.stat.Size
 	}
+
 	e.extra, err = n.readXattrs()
 	return e, err
 }
@@ -144,6 +151,7 @@ func (n *node) setMetadata(have, want *entry) (entry, error) {
 	if err := n.chmod(want.Mode); err != nil {
 		return entry{}, err
 	}
+
 	modified, err := unix.TimeToTimespec(time.Unix(want.Seconds, int64(want.Nanoseconds)))
 	if err == nil {
 		times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, modified}
@@ -155,6 +163,7 @@ func (n *node) setMetadata(have, want *entry) (entry, error) {
 	if err := n.lstat(); err != nil {
 		return entry{}, err
 	}
+
 	return n.entry()
 }
 
@@ -172,12 +181,14 @@ func (n *node) setXattrs(have, want string) error {
 	if err := n.chmod(0o700); err != nil {
 		return err
 	}
+
 	old, _ := parseXattrs(have)
 	for _, x := range slices.Backward(old) {
 		if err := unix.Lremovexattr(n.procPath(), x.name); err != nil && !errors.Is(err, unix.ENODATA) {
 			return os.NewSyscallError(fmt.Sprintf("remove extended attribute %q", x.name), err)
 		}
 	}
+
 	wanted, _ := parseXattrs(want)
 	for _, x := range slices.Backward(wanted) {
 		if err := unix.Lsetxattr(n.procPath(), x.name, []byte(x.value), 0); err != nil {
@@ -199,5 +210,6 @@ func lostMetadata(have, want *entry) string {
 	case have.xattrs() != want.xattrs():
 		return "extended attributes"
 	}
+
 	return ""
 }

@@ -27,6 +27,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) < 2 || os.Args[1] != "mover" {
 		os.Exit(m.Run())
 	}
+
 	var config Config
 	config.AddFlags(pflag.CommandLine)
 	pflag.Parse()
@@ -35,6 +36,7 @@ func TestMain(m *testing.M) {
 	if err = errors.Join(keysErr, err); err == nil {
 		err = Run(context.Background(), config, keys, listener, zap.NewNop())
 	}
+
 	fmt.Fprintln(os.Stderr, err)
 	os.Exit(1)
 }
@@ -99,18 +101,21 @@ func startProcess(t *testing.T, config Config, keys Keys, capabilities []int) (a
 	for name, data := range keys {
 		dir.write(name, data)
 	}
+
 	config.KeysDir = dir.root
 	config.Restricted = capabilities == nil
 	listener := listen(t)
 	socket, err := listener.(*net.TCPListener).File()
 	must(t, err)
 	defer func() { must(t, socket.Close(), listener.Close()) }()
+
 	cmd := exec.Command("/proc/self/exe", config.Args()...)
 	cmd.ExtraFiles = []*os.File{socket}
 	cmd.Stderr = os.Stderr
 	if config.Restricted {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: workloadUser, Gid: workloadUser}}
 	}
+
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked, because the thread loses capabilities
@@ -121,6 +126,7 @@ func startProcess(t *testing.T, config Config, keys Keys, capabilities []int) (a
 		}
 		started <- cmd.Start()
 	}()
+
 	must(t, <-started)
 	kill = func() {
 		_ = cmd.Process.Kill()
@@ -194,6 +200,7 @@ func TestRestricted_CopiesTheFilesOfItsUser(t *testing.T) {
 			source.chown("d/f", workloadUser)
 			source.chmod("d/f", 0o4400)
 			source.chmod("d", 0o500)
+
 			c := startProcesses(t, source, target, row.sender, row.receiver)
 			c.finalRound("a")
 			source.writeAt("d/f", mib, []byte("more"))
@@ -291,6 +298,7 @@ func TestChecks_RefuseBeforeAnyDataIsSent(t *testing.T) {
 			if row.target == nil {
 				row.target = func(t *testing.T) tree { return ext4(t).withFSGroup() }
 			}
+
 			c := startProcesses(t, source, row.target(t), row.sender, row.receiver)
 			s := c.await("there is a result", func(s *Status) bool { return s.Fatal || s.Checked })
 			t.Log(s.Error)
@@ -361,15 +369,18 @@ func TestFullVolume_IsFatalIfItFillsLater(t *testing.T) {
 		expectError(t, err, true, "needs 70.0 MiB", "has room for 5")
 		p.target.stat("a") // nothing was deleted
 	})
+
 	t.Run("the data fits, but not with its extended attributes", func(t *testing.T) {
 		p := pipeBetween(t, Sender, reachableTree(t), ext4(t))
 		free, _, err := p.receiver.volumes[0].space()
 		must(t, err)
 		p.source.write("large", noise(1, int(free.bytes)-mib))
+
 		for i := range 900 {
 			p.source.write(fmt.Sprint(i), nil)
 			p.source.setXattr(fmt.Sprint(i), "user.a", string(noise(uint64(i), 2000)))
 		}
+
 		_, err = p.try(false)
 		expectError(t, err, false, "no space left")
 		_, err = p.try(false)
@@ -438,6 +449,7 @@ func TestKilledReceiver_Resumes(t *testing.T) {
 		return unix.Stat(target.path("f"), &stat) == nil && stat.Blocks*512 > 9*mib
 	})
 	kill()
+
 	remote, _ = startProcess(t, receiver, remoteKeys, baseline())
 	c.configure(Settings{PeerAddress: remote, BandwidthLimit: 1})
 	if s := c.finalRound("a"); s.Current.SentBytes > 24*mib {

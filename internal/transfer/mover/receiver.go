@@ -31,6 +31,7 @@ func (r *receiver) receive(s *session, _ start) (string, error) {
 	if r.lost != nil {
 		return "", r.lost
 	}
+
 	t := &target{list: listing{volumes: r.volumes}, scope: s.scope, cache: &r.cache, emptySparseFiles: r.wasFull}
 	digest, err := receiveRound(s, t)
 	if isAny(err, unix.ENOSPC, unix.EDQUOT) {
@@ -42,6 +43,7 @@ func (r *receiver) receive(s *session, _ start) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	r.wasFull = false
 	r.lost = syncVolumes(r.volumes)
 	return digest, r.lost
@@ -60,9 +62,11 @@ func receiveRound(s *session, t *target) (string, error) {
 	if err := t.create(s.ctx); err != nil {
 		return "", err
 	}
+
 	if err := s.send(frameReady, nil); err != nil {
 		return "", err
 	}
+
 	// The sender changes a block only after it has seen the sums up to it, so the two never work on the same block.
 	unacked := make(chan struct{}, maxUnackedFrames)
 	group, ctx := errgroup.WithContext(s.ctx)
@@ -85,6 +89,7 @@ func receiveListing(s *session, list *listing) error {
 		case f.kind != frameEntry:
 			return f.unexpected()
 		}
+
 		e, err := parseEntry(f.payload)
 		if err == nil {
 			err = list.add(e)
@@ -106,6 +111,7 @@ func sendSums(ctx context.Context, s *session, t *target, unacked chan<- struct{
 		defer func() { batch = batch[:0] }()
 		return s.send(frameSums, batch)
 	}
+
 	reader := &sumReader{cache: t.cache, cursor: cursor{list: &t.list}, visit: func(at position, sum checksum) error {
 		batch = append(at.appendTo(batch), sum[:]...)
 		if len(batch) < sumsPerFrame*sumBytes {
@@ -114,6 +120,7 @@ func sendSums(ctx context.Context, s *session, t *target, unacked chan<- struct{
 		return flush()
 	}}
 	defer reader.cursor.close()
+
 	for file, sums := range t.sums {
 		if sums == nil {
 			continue
@@ -122,6 +129,7 @@ func sendSums(ctx context.Context, s *session, t *target, unacked chan<- struct{
 			return fileError(t.list.pathOf(int32(file)), err)
 		}
 	}
+
 	if len(batch) > 0 {
 		if err := flush(); err != nil {
 			return err
@@ -135,6 +143,7 @@ func receiveBlocks(ctx context.Context, s *session, t *target, unacked chan stru
 	defer w.cursor.close()
 	// An interrupted round leaves valid sums too.
 	defer func() { err = cmp.Or(w.queue.drain(), w.closeFile(nil), err) }()
+
 	for {
 		f, err := s.receive(ctx)
 		switch {
@@ -169,6 +178,7 @@ func (w *blockWriter) write(payload []byte) error {
 	if len(payload) < positionBytes+2 {
 		return fmt.Errorf("%w: a truncated block", errProtocol)
 	}
+
 	at := parsePosition(payload)
 	pages := binary.BigEndian.Uint16(payload[positionBytes:])
 	data := payload[positionBytes+2:]
@@ -183,18 +193,22 @@ func (w *blockWriter) write(payload []byte) error {
 			return err
 		}
 	}
+
 	w.last = at
 	if err := w.writePages(at, pages, data); err != nil {
 		return w.closeFile(err)
 	}
+
 	b, _ := w.queue.get() // the callbacks return no error
 	if err := b.read(w.fd, at.block, w.list.entries[at.file].Size); err != nil {
 		return w.closeFile(err)
 	}
+
 	w.queue.add(b, true, func() error {
 		w.cache.set(w.sums[at.file], at.block, b)
 		return nil
 	})
+
 	w.unflushed += len(data)
 	if w.unflushed >= writebackBytes {
 		w.unflushed = 0
@@ -229,6 +243,7 @@ func (w *blockWriter) writePages(at position, pages uint16, data []byte) error {
 		if old, ok := w.cache.next(w.sums[at.file], at.block); !ok || old.index != at.block {
 			return nil // it was all zeros
 		}
+
 		length := (end - start + pageSize - 1) / pageSize * pageSize // a partial last page would stay allocated
 		err := unix.Fallocate(w.fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, offset+int64(start), int64(length))
 		if errors.Is(err, unix.ENOTSUP) {
@@ -254,6 +269,7 @@ func (w *blockWriter) openFile(file int32) error {
 	if err := w.closeFile(nil); err != nil {
 		return err
 	}
+
 	n, err := w.cursor.node(file)
 	if err == nil {
 		err = n.lstat()
@@ -265,6 +281,7 @@ func (w *blockWriter) openFile(file int32) error {
 	if err != nil {
 		return fileError(w.list.pathOf(file), err)
 	}
+
 	return nil
 }
 
@@ -272,10 +289,12 @@ func (w *blockWriter) closeFile(failed error) error {
 	if w.fd < 0 {
 		return nil
 	}
+
 	err := closeWritten(w.fd, w.sums[w.last.file], failed)
 	if w.isStale {
 		w.sums[w.last.file].stamp = stamp{} // so that finish reads it again
 	}
+
 	w.fd = -1
 	w.unflushed = 0
 	if err != nil {

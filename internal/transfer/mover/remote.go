@@ -20,8 +20,10 @@ const maxHandshakes = 64
 func (m *mover) serve(ctx context.Context, listener net.Listener) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	context.AfterFunc(ctx, func() { _ = listener.Close() })
 	var sessions succession
 	var handshakes [maxHandshakes]context.CancelFunc
@@ -35,6 +37,7 @@ func (m *mover) serve(ctx context.Context, listener net.Listener) error {
 		if handshakes[i] != nil {
 			handshakes[i]()
 		}
+
 		handshake, stop := context.WithTimeout(ctx, m.timing.connect)
 		handshakes[i] = stop
 		workers.Go(func() {
@@ -46,6 +49,7 @@ func (m *mover) serve(ctx context.Context, listener net.Listener) error {
 				_ = conn.Close()
 				return
 			}
+
 			s := m.openSession(ctx, secure)
 			defer s.close()
 			sessions.replace(s, func() { m.follow(s) })
@@ -93,6 +97,7 @@ func (m *mover) followRound(s *session) error {
 	if err := s.expect(frameStart, &round); err != nil {
 		return err
 	}
+
 	digest, err := m.copyRound(s, round)
 	if err != nil {
 		return err

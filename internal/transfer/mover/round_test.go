@@ -23,11 +23,13 @@ func TestRound_CopiesFilesAndTheirChanges(t *testing.T) {
 		func(d tree, name string) { d.fifo(name) },
 		func(d tree, name string) { d.link("0", name) },
 	}
+
 	eachPair := func(visit func(name string, from, to func(tree, string))) {
 		for i := range len(kinds) * len(kinds) {
 			visit(fmt.Sprint("f", i), kinds[i/len(kinds)], kinds[i%len(kinds)])
 		}
 	}
+
 	for name, row := range map[string]struct{ create, change func(tree) }{
 		"an empty volume": {func(tree) {}, func(d tree) { d.chmod(".", 0o2750) }},
 		"sizes around a block": {
@@ -176,6 +178,7 @@ func TestRound_CopiesFilesAndTheirChanges(t *testing.T) {
 			if again := p.round(); again.Sent != 0 || again.Copied != again.Total {
 				t.Errorf("a round without changes has progress %+v", again)
 			}
+
 			expectEqual(t, p.source, p.target)
 			row.change(p.source)
 			p.final()
@@ -191,6 +194,7 @@ func TestRound_SendsOnlyChangedBlocks(t *testing.T) {
 		if got, want := p.round(), (progress{Round: 1, Checked: true, Total: 4 * mib, Copied: 4 * mib, Sent: 4 * mib}); got != want {
 			t.Errorf("first round: %+v, want %+v", got, want)
 		}
+
 		p.source.writeAt("f", mib+1, []byte("change"))
 		p.restartReceiver()
 		if got := p.final(); got.Sent != blockSize {
@@ -215,11 +219,13 @@ func TestRound_HandlesMoreSumsThanMayBeInFlight(t *testing.T) {
 	cache := p.keepCache()
 	p.source.writeAt("f", blocks*blockSize, []byte{1})
 	p.round()
+
 	for _, f := range cache.files {
 		for i := range int64(blocks) {
 			cache.set(f, i, &block{pages: 1})
 		}
 	}
+
 	p.final()
 	if cache.blocks != 1 {
 		t.Errorf("the target has %d blocks, want 1", cache.blocks)
@@ -254,10 +260,12 @@ func TestRound_DoesNotReadTheTargetAgain(t *testing.T) {
 	p.round()
 	p.source.chmod("f", 0o640)
 	p.source.writeAt("f", mib, noise(2, 8*mib))
+
 	p.at = cut
 	p.offset = 6 * mib
 	_, err := p.try(false)
 	expectError(t, err, false)
+
 	for _, f := range cache.files {
 		if len(cache.files) != 1 || f.known != allBlocks {
 			t.Fatalf("%d files in the cache, known up to block %d", len(cache.files), f.known)
@@ -269,9 +277,11 @@ func TestRound_DoesNotReadTheTargetAgain(t *testing.T) {
 		p.round()
 		f.groups[0][3].sum[0]++
 	}
+
 	if got := p.final(); got.Sent != blockSize {
 		t.Errorf("sent %d bytes, want the block whose cached sum differs", got.Sent)
 	}
+
 	p.source.remove("f")
 	p.source.remove("g")
 	p.round()
@@ -287,6 +297,7 @@ func TestRound_FindsWritesThatKeepSizeAndTime(t *testing.T) {
 	memory := p.source.mmap("mapped")
 	memory[0]++
 	p.round()
+
 	written := p.source.stat("written")
 	mapped := p.source.stat("mapped")
 	p.source.writeAt("written", 5, []byte("new"))
@@ -304,15 +315,18 @@ func TestRound_KeepsASparseFileSparse(t *testing.T) {
 	p.source.writeAt("f", 5*pageSize, noise(1, pageSize))
 	p.source.writeAt("f", 1<<39, noise(2, mib))
 	must(t, os.Truncate(p.source.path("f"), 1<<40))
+
 	expectExtents := func() {
 		t.Helper()
 		if got, want := p.target.extents("f"), p.source.extents("f"); !slices.Equal(got, want) || p.target.stat("f").Size != 1<<40 {
 			t.Errorf("extents = %v, want %v", got, want)
 		}
 	}
+
 	if got := p.round(); got.Sent != mib+pageSize || got.Total != mib+blockSize {
 		t.Errorf("progress = %+v, want only the data", got)
 	}
+
 	expectExtents()
 	must(t, punch(p.source.path("f"), 1<<39+pageSize, mib/2))
 	p.source.writeAt("f", 1<<40-pageSize, noise(3, pageSize))
@@ -378,6 +392,7 @@ func TestFinalRound_FailsOnAWriteToAPageThatWasDirty(t *testing.T) {
 	if fs.Type == unix.TMPFS_MAGIC {
 		t.Skip("needs TMPDIR on a disk: tmpfs never cleans a page")
 	}
+
 	memory = p.source.mmap("a")
 	memory[0]++
 	_, err := p.try(true)
@@ -439,6 +454,7 @@ func TestRound_RefusesAnFSGroupThatWouldChangeModes(t *testing.T) {
 		p.source.write(name, nil)
 		p.source.chmod(name, mode)
 	}
+
 	_, err := p.try(false)
 	expectError(t, err, true, `server.key" has mode 0600`, "--skip-checks=FSGroup")
 	p.source.chmod(".", 0o2770) // the kubelet applies fsGroup here too
@@ -478,11 +494,13 @@ func mutate(r *rand.Rand, d tree) {
 		}
 		return d.path(name)
 	}
+
 	path := pick()
 	offset := r.Int64N(6 * blockSize)
 	if r.IntN(16) == 0 {
 		offset += (groupBlocks - 3) * blockSize
 	}
+
 	info, err := os.Lstat(path)
 	isFile := err == nil && info.Mode().IsRegular()
 	isDir := err == nil && info.IsDir()
@@ -525,6 +543,7 @@ func FuzzRounds_EndWithEqualTrees(f *testing.F) {
 	for seed := range uint64(12) {
 		f.Add(seed)
 	}
+
 	f.Fuzz(func(t *testing.T, seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		p := newPipe(t, []Role{Sender, Receiver}[r.IntN(2)])
@@ -533,6 +552,7 @@ func FuzzRounds_EndWithEqualTrees(f *testing.F) {
 				mutate(r, d)
 			}
 		}
+
 		change(p.target) // a retained disk
 		for range 6 {
 			change(p.source)
@@ -549,6 +569,7 @@ func FuzzRounds_EndWithEqualTrees(f *testing.F) {
 				p.restartReceiver()
 			}
 		}
+
 		change(p.source)
 		p.final()
 		expectEqual(t, p.source, p.target)

@@ -52,6 +52,7 @@ func newMover(config Config, keys Keys, log *zap.Logger) (*mover, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := &mover{config: config, keys: keys, peerTLS: peerTLS, log: log, timing: timing{
 		heartbeat: 500 * time.Millisecond, silence: 10 * time.Second, connect: 5 * time.Second, retry: time.Second,
 		minPause: 2 * time.Second, settle: time.Minute, now: time.Now,
@@ -59,6 +60,7 @@ func newMover(config Config, keys Keys, log *zap.Logger) (*mover, error) {
 	if m.volumes, err = openVolumes(config.Volumes); err != nil {
 		return nil, err
 	}
+
 	m.copy = m.send
 	if config.Role == Receiver {
 		m.copy = (&receiver{volumes: m.volumes, cache: sumCache{files: map[fileID]*fileSums{}}}).receive

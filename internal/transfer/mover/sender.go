@@ -37,12 +37,14 @@ func (m *mover) send(s *session, round start) (string, error) {
 	case m.tracker == nil:
 		m.tracker = newTracker(m.volumes, m.timing)
 	}
+
 	r := &sendRound{
 		source:  source{list: listing{volumes: m.volumes}, scope: s.scope, final: round.Final, tracker: m.tracker},
 		session: s, digest: newDigest(), targetAt: position{file: noEntry},
 	}
 	skips := m.tracker.startRound()
 	s.updateProgress(func(p *progress) { *p = progress{Round: round.Round, Skips: skips} })
+
 	err := r.scan(s.ctx, func(e *entry) error {
 		r.digest.addEntry(*e)
 		r.scratch = e.appendTo(r.scratch[:0])
@@ -56,6 +58,7 @@ func (m *mover) send(s *session, round start) (string, error) {
 			return "", err
 		}
 	}
+
 	s.updateProgress(func(p *progress) { p.Total = r.totalBytes })
 	if err := s.send(frameListed, nil); err != nil {
 		return "", err
@@ -63,11 +66,13 @@ func (m *mover) send(s *session, round start) (string, error) {
 	if err := s.expect(frameReady, nil); err != nil {
 		return "", err
 	}
+
 	s.updateProgress(func(p *progress) { p.Checked = true })
 	reading := time.Now()
 	if err := r.sendFiles(); err != nil {
 		return "", err
 	}
+
 	m.tracker.finishRound(r.readBytes, r.totalBytes, time.Since(reading)-r.waited)
 	s.updateProgress(func(p *progress) { p.Copied = p.Total })
 	if err := s.send(frameEnd, nil); err != nil || !r.final {
@@ -82,6 +87,7 @@ func (m *mover) send(s *session, round start) (string, error) {
 func (r *sendRound) sendFiles() error {
 	c := &cursor{list: &r.list}
 	defer c.close()
+
 	err := r.nextTargetSum()
 	for file := int32(0); err == nil && int(file) < len(r.list.entries); file++ {
 		if r.list.entries[file].Size == 0 {
@@ -97,6 +103,7 @@ func (r *sendRound) sendFiles() error {
 	if err != nil {
 		return err
 	}
+
 	return r.queue.drain()
 }
 
@@ -106,16 +113,19 @@ func (r *sendRound) sendFile(c *cursor, file int32) error {
 	if tracked != nil && tracked.settled {
 		return r.skipFile(c, file, tracked)
 	}
+
 	fd, err := c.open(file)
 	if err != nil {
 		return err
 	}
 	defer closeReadOnly(fd)
+
 	proof := r.tracker.startProof(fd, tracked)
 	err = eachBlock(fd, r.list.entries[file], func(index int64) error { return r.compareBlock(fd, position{file, index}, proof) })
 	if err != nil {
 		return err
 	}
+
 	if proof != nil {
 		b, err := r.queue.get()
 		if err != nil {
@@ -131,10 +141,12 @@ func (r *sendRound) compareBlock(fd int, at position, proof *proof) error {
 	if err := r.clearBefore(at); err != nil {
 		return err
 	}
+
 	b, err := r.readBlock(fd, at)
 	if err != nil {
 		return err
 	}
+
 	targetHas := r.targetAt == at
 	targetSum := r.targetSum
 	r.queue.add(b, targetHas || r.final || proof != nil, func() error {
@@ -142,6 +154,7 @@ func (r *sendRound) compareBlock(fd int, at position, proof *proof) error {
 		if b.pages != 0 && proof != nil {
 			proof.add(blockSum{at.block, b.sum})
 		}
+
 		bothEmpty := b.pages == 0 && !targetHas
 		sameData := b.pages != 0 && targetHas && b.sum == targetSum
 		if bothEmpty || sameData {
@@ -149,6 +162,7 @@ func (r *sendRound) compareBlock(fd int, at position, proof *proof) error {
 		}
 		return r.sendBlock(at, b)
 	})
+
 	if targetHas {
 		return r.nextTargetSum()
 	}
@@ -168,10 +182,12 @@ func (r *sendRound) readBlock(fd int, at position) (*block, error) {
 		if delay == 0 || !wait(r.session.ctx, delay) {
 			break
 		}
+
 		waited := time.Since(now)
 		r.waited += waited
 		r.session.updateProgress(func(p *progress) { p.Throttled += waited })
 	}
+
 	b, err := r.queue.get()
 	if err = cmp.Or(r.session.err(), err); err != nil {
 		return nil, err
@@ -200,6 +216,7 @@ func (r *sendRound) clearBefore(end position) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -212,6 +229,7 @@ func (r *sendRound) sendBlock(at position, b *block) error {
 		}
 		return nil
 	})
+
 	for cost := len(r.scratch); !r.final; cost = 0 {
 		delay := r.sends.delay(time.Now(), cost, r.session.limits.Load().BandwidthLimit)
 		if delay == 0 || !wait(r.session.ctx, delay) {
@@ -219,6 +237,7 @@ func (r *sendRound) sendBlock(at position, b *block) error {
 		}
 		r.waited += delay
 	}
+
 	r.session.updateProgress(func(p *progress) { p.Sent += int64(len(r.scratch) - head) })
 	return r.session.queue(frameBlock, r.scratch)
 }
@@ -235,15 +254,18 @@ func (r *sendRound) nextTargetSum() error {
 			r.targetAt = position{file: math.MaxInt32}
 			return nil
 		}
+
 		r.sums = f.payload
 		if err := r.session.send(frameAck, nil); err != nil {
 			return err
 		}
 	}
+
 	at := parsePosition(r.sums)
 	if !r.targetAt.before(at) || !r.list.hasBlock(at) {
 		return fmt.Errorf("%w: a sum for block %d of entry %d", errProtocol, at.block, at.file)
 	}
+
 	r.targetAt = at
 	r.targetSum = checksum(r.sums[positionBytes:])
 	r.sums = r.sums[sumBytes:]

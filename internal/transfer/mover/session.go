@@ -110,10 +110,12 @@ func readFrame(in io.Reader, f *frame) error {
 	if _, err := io.ReadFull(in, head[:]); err != nil {
 		return connectionError(err)
 	}
+
 	size := binary.BigEndian.Uint32(head[1:])
 	if size > maxFrameBytes {
 		return fmt.Errorf("%w: a frame of %d bytes", errProtocol, size)
 	}
+
 	f.kind = frameKind(head[0])
 	f.payload = slices.Grow(f.payload[:0], int(size))[:size]
 	if _, err := io.ReadFull(in, f.payload); err != nil {
@@ -155,6 +157,7 @@ func (m *mover) openSession(ctx context.Context, conn net.Conn) *session {
 			_ = s.sendHeartbeat() // an error ends the session
 		}
 	})
+
 	s.workers.Go(func() {
 		<-s.ctx.Done()
 		abort(conn)
@@ -180,6 +183,7 @@ func (s *session) readFrames(conn net.Conn, silence time.Duration) error {
 		if err := readFrame(in, f); err != nil {
 			return err
 		}
+
 		switch f.kind {
 		case frameHeartbeat:
 			if err := s.onHeartbeat(*f); err != nil {
@@ -306,6 +310,7 @@ func (s *session) greet() error {
 	if err := s.send(frameHello, encode(own)); err != nil {
 		return err
 	}
+
 	var other hello
 	if err := s.expect(frameHello, &other); err != nil {
 		return err
@@ -313,10 +318,12 @@ func (s *session) greet() error {
 	if other.Version != own.Version || other.Role == own.Role || other.Volumes != own.Volumes {
 		return fatalf("the movers do not match: %+v and %+v; start the transfer again", own, other)
 	}
+
 	receiver := other
 	if own.Role == Receiver {
 		receiver = own
 	}
+
 	s.scope = scope{skipTop: receiver.Restricted, skipLostAndFound: own.Restricted || other.Restricted}
 	return nil
 }

@@ -76,19 +76,23 @@ func (r *sendRound) sendGroup(c *cursor, first position) error {
 		return err
 	}
 	defer closeReadOnly(fd)
+
 	for i := range int64(groupBlocks) {
 		at := position{first.file, first.block + i}
 		if !r.list.hasBlock(at) {
 			break
 		}
+
 		b, err := r.readBlock(fd, at)
 		if err != nil {
 			return err
 		}
+
 		r.queue.add(b, r.final, func() error {
 			r.countBlock(at, b)
 			return r.sendBlock(at, b)
 		})
 	}
+
 	return nil
 }

@@ -60,6 +60,7 @@ func writeDirect(path string, aio uintptr, offset int64, page []byte) error {
 		return err
 	}
 	defer closeReadOnly(fd)
+
 	const pwrite = 1
 	iocb := &struct { // little-endian
 		data, key            uint64
@@ -69,9 +70,11 @@ func writeDirect(path string, aio uintptr, offset int64, page []byte) error {
 		_                    [2]uint64
 	}{opcode: pwrite, fd: uint32(fd), buffer: uint64(uintptr(unsafe.Pointer(&page[0]))), size: pageSize, offset: uint64(offset)}
 	defer runtime.KeepAlive(iocb)
+
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, aio, 1, uintptr(unsafe.Pointer(&iocb))); errno != 0 {
 		return errno
 	}
+
 	var event [4]int64
 	for {
 		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, aio, 1, 1, uintptr(unsafe.Pointer(&event)), 0, 0)
@@ -104,6 +107,7 @@ func newRacingWriter(t *testing.T, d tree, seed uint64) *racingWriter {
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, 1, uintptr(unsafe.Pointer(&w.aio)), 0); errno != 0 {
 		t.Fatal(errno)
 	}
+
 	var err error
 	w.page, err = unix.Mmap(-1, 0, pageSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
 	must(t, err)
@@ -111,6 +115,7 @@ func newRacingWriter(t *testing.T, d tree, seed uint64) *racingWriter {
 		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, w.aio, 0, 0)
 		_ = unix.Munmap(w.page)
 	})
+
 	for i := range racedFiles {
 		d.write(fmt.Sprint("d/", i), noise(uint64(i), 2*blockSize))
 		if i < mappedFiles {
@@ -126,10 +131,12 @@ func (w *racingWriter) change() error {
 	offset := w.random.Int64N(2*blockSize/pageSize) * pageSize
 	copy(w.page, noise(w.random.Uint64(), pageSize))
 	var stat unix.Stat_t
+
 	err := unix.Stat(path, &stat)
 	if err != nil {
 		return err
 	}
+
 	switch w.random.IntN(7) {
 	case 0:
 		var f *os.File
@@ -152,6 +159,7 @@ func (w *racingWriter) change() error {
 	if err == nil && w.random.IntN(2) == 0 {
 		err = unix.UtimesNano(path, []unix.Timespec{stat.Atim, stat.Mtim})
 	}
+
 	return err
 }
 
@@ -173,9 +181,11 @@ func TestSkip_MissesNoWrite(t *testing.T) {
 					}
 					done <- err
 				}()
+
 				for len(done) == 0 {
 					p.round()
 				}
+
 				must(t, <-done)
 				skipped += p.final().Skips.Bytes
 				expectEqual(t, p.source, p.target)
@@ -183,6 +193,7 @@ func TestSkip_MissesNoWrite(t *testing.T) {
 					t.Fatal("the audit has another digest")
 				}
 			}
+
 			if skipped == 0 {
 				t.Error("no final round has skipped a file")
 			}
@@ -196,11 +207,13 @@ func TestSkip_SeesAStoreIntoAPageThatWasDirty(t *testing.T) {
 	p.source.write("f", noise(1, mib))
 	memory := p.source.mmap("f")
 	p.at = func(net.Conn) { memory[0]++ } // after the first sync
+
 	for range 4 {
 		p.round()
 		memory[1]++
 		p.elapse()
 	}
+
 	p.final()
 	expectEqual(t, p.source, p.target)
 }
@@ -213,11 +226,13 @@ func TestSkip_ReadsOnlyWhatTheTargetLacks(t *testing.T) {
 	if got := p.round().Skips; !got.Settling || got.Unsupported {
 		t.Errorf("the first round has %+v", got)
 	}
+
 	p.source.writeAt("hot", 0, []byte("x"))
 	p.settle()
 	if got := p.final().Skips; got.Bytes != 21*mib+blockSize || got.ChangedBytes != mib || got.Settling || got.BytesPerSecond == 0 {
 		t.Errorf("the final round has %+v", got)
 	}
+
 	p.target.writeAt("cold", 17*mib, []byte("damage"))
 	p.target.writeAt("sparse", 0, []byte("damage"))
 	if got := p.final(); got.Sent != 4*mib {
@@ -242,10 +257,12 @@ func TestAudit_FindsAMissedWrite(t *testing.T) {
 	before := p.source.stat("f")
 	p.source.writeAt("f", 0, []byte("missed"))
 	p.source.setTime("f", before.Mtim)
+
 	after := p.source.stat("f")
 	for _, f := range p.sender.tracker.files { // as if the kernel had not changed the ctime
 		f.stat.ctime = after.Ctim.Nano()
 	}
+
 	p.final()
 	if differences(t, p.source, p.target) == "" {
 		t.Fatal("the write was not missed")

@@ -45,6 +45,7 @@ func (s *source) scan(ctx context.Context, added func(*entry) error) error {
 	if err := syncVolumes(s.list.volumes); err != nil {
 		return err
 	}
+
 	s.seed = maphash.MakeSeed()
 	s.tracked = map[int32]*trackedFile{}
 	w := &walker{scope: s.scope, list: &s.list, fail: s.fail}
@@ -52,6 +53,7 @@ func (s *source) scan(ctx context.Context, added func(*entry) error) error {
 		if n.kind() == unix.S_IFSOCK { // meaningless without the process that listens
 			return noEntry, nil
 		}
+
 		index := int32(len(s.list.entries))
 		e, err := w.entry(n)
 		if err == nil && e.Link == 0 {
@@ -63,6 +65,7 @@ func (s *source) scan(ctx context.Context, added func(*entry) error) error {
 		if err != nil {
 			return noEntry, err
 		}
+
 		w.noteLinks(n, index)
 		if s.tracker != nil && e.Size > 0 {
 			s.tracked[index] = s.tracker.observe(n)
@@ -72,6 +75,7 @@ func (s *source) scan(ctx context.Context, added func(*entry) error) error {
 		}
 		return index, added(&e)
 	}
+
 	err := w.walk(ctx)
 	if err == nil {
 		s.tracker.finishScan()
@@ -90,9 +94,11 @@ func (s *source) inspect(n *node, e *entry) error {
 	case e.Size == 0:
 		return nil
 	}
+
 	if err := unix.Faccessat(n.dir, n.name, unix.R_OK, 0); err != nil {
 		return os.NewSyscallError("read", err)
 	}
+
 	count := blocksOf(func(index int64) error {
 		s.totalBytes += min(blockSize, e.Size-index*blockSize)
 		s.blocks++
@@ -101,15 +107,18 @@ func (s *source) inspect(n *node, e *entry) error {
 		}
 		return nil
 	})
+
 	if n.stat.Blocks*512 >= e.Size {
 		e.Data = e.Size
 		return count(0, e.Size)
 	}
+
 	fd, err := n.openRegular()
 	if err != nil {
 		return err
 	}
 	defer closeReadOnly(fd)
+
 	return eachExtent(fd, 0, e.Size, func(start, end int64) error {
 		e.Data += end - start
 		return count(start, end)
@@ -122,6 +131,7 @@ func (n *node) openRegular() (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	var stat unix.Stat_t
 	if err = os.NewSyscallError("stat", unix.Fstat(fd, &stat)); err == nil && stat.Mode&unix.S_IFMT != unix.S_IFREG {
 		err = errChanged
@@ -176,6 +186,7 @@ func (s *source) checkUnchanged(ctx context.Context) error {
 		next++
 		return next - 1, nil
 	}
+
 	if err := w.walk(ctx); err != nil || int(next) == len(s.stamps) {
 		return err
 	}

@@ -78,6 +78,7 @@ func (c *sumCache) remove(id fileID) {
 func (c *sumCache) forgetFrom(f *fileSums, index int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	f.known = min(f.known, index)
 	for last := len(f.groups) - 1; last >= 0; last-- {
 		keep, _ := findBlock(f.groups[last], index)
@@ -94,10 +95,12 @@ func (c *sumCache) forgetFrom(f *fileSums, index int64) {
 func (c *sumCache) set(f *fileSums, index int64, b *block) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	g, found := f.find(index)
 	if !found {
 		f.groups = slices.Insert(f.groups, g, nil)
 	}
+
 	group := f.groups[g]
 	c.blocks -= int64(len(group))
 	i, found := findBlock(group, index)
@@ -109,9 +112,11 @@ func (c *sumCache) set(f *fileSums, index int64, b *block) {
 	case found:
 		group = slices.Delete(group, i, i+1)
 	}
+
 	if len(group) == groupBlocks && !found {
 		group = slices.Clone(group) // a full group needs no spare capacity
 	}
+
 	c.blocks += int64(len(group))
 	f.groups[g] = group
 	if len(group) == 0 {
@@ -153,18 +158,22 @@ func (r *sumReader) read(ctx context.Context, file int32, f *fileSums) error {
 			return err
 		}
 	}
+
 	if f.known == allBlocks {
 		return nil
 	}
+
 	n, err := r.cursor.node(file)
 	if err != nil {
 		return err
 	}
+
 	fd, err := n.open(unix.O_RDONLY)
 	if err != nil {
 		return err
 	}
 	defer closeReadOnly(fd)
+
 	// If an earlier receiver's writeback failed, the page cache has data that the disk lacks.
 	_ = unix.Fadvise(fd, f.known*blockSize, 0, unix.FADV_DONTNEED)
 	size := r.cursor.list.entries[file].Size
@@ -176,6 +185,7 @@ func (r *sumReader) read(ctx context.Context, file int32, f *fileSums) error {
 		if err := b.read(fd, index, size); err != nil {
 			return err
 		}
+
 		r.queue.add(b, true, func() error {
 			r.cache.set(f, index, b)
 			f.known = index + 1
@@ -186,6 +196,7 @@ func (r *sumReader) read(ctx context.Context, file int32, f *fileSums) error {
 		})
 		return nil
 	}))
+
 	if err = cmp.Or(err, r.queue.drain()); err == nil {
 		f.known = allBlocks
 	}

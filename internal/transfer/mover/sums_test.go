@@ -29,13 +29,16 @@ func TestSumCache_BehavesLikeASortedMap(t *testing.T) {
 			cache.set(f, index, b)
 			want[index] = b.sum
 		}
+
 		if step%50 != 0 {
 			continue
 		}
+
 		got := map[int64]checksum{}
 		for s, ok := cache.next(f, 0); ok; s, ok = cache.next(f, s.index+1) {
 			got[s.index] = s.sum
 		}
+
 		if !maps.Equal(got, want) || cache.blocks != int64(len(want)) {
 			t.Fatalf("step %d: the cache yields %d sums and counts %d, want %d", step, len(got), cache.blocks, len(want))
 		}

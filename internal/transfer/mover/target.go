@@ -38,6 +38,7 @@ func (t *target) prune(ctx context.Context) error {
 		parent := t.list.entries[i].Parent
 		children[parent] = append(children[parent], int32(i))
 	}
+
 	tops := t.list.tops
 	w := &walker{scope: t.scope, list: &t.list, fail: fileError}
 	w.visit = func(n *node) (index int32, err error) {
@@ -50,12 +51,14 @@ func (t *target) prune(ctx context.Context) error {
 			}
 			return index, nil
 		}
+
 		i, found := slices.BinarySearchFunc(children[n.parent], n.name, func(index int32, name string) int {
 			return strings.Compare(t.list.entries[index].name, name)
 		})
 		if !found || !t.canKeep(n, t.list.entries[children[n.parent][i]], w.links[n.id()]) {
 			return noEntry, t.remove(ctx, n)
 		}
+
 		index = children[n.parent][i]
 		t.exists[index] = true
 		w.noteLinks(n, index)
@@ -101,6 +104,7 @@ func (t *target) remove(ctx context.Context, n *node) error {
 	if !n.hasLinks() {
 		t.cache.remove(n.id())
 	}
+
 	flags := 0
 	if n.kind() == unix.S_IFDIR {
 		flags = unix.AT_REMOVEDIR
@@ -115,6 +119,7 @@ func (t *target) remove(ctx context.Context, n *node) error {
 			return err
 		}
 	}
+
 	return n.changeParent("delete", func() error { return unix.Unlinkat(n.dir, n.name, flags) })
 }
 
@@ -152,6 +157,7 @@ func (t *target) resize(n *node, sums *fileSums, size int64) error {
 	if n.stat.Size == size {
 		return nil
 	}
+
 	fd, err := n.openForWriting()
 	if err != nil {
 		return err
@@ -169,6 +175,7 @@ func (t *target) create(ctx context.Context) error {
 	linked := &cursor{list: &t.list}
 	defer c.close()
 	defer linked.close()
+
 	probed := map[entry]bool{}
 	for i, exists := range t.exists {
 		if ctx.Err() != nil {
@@ -176,12 +183,14 @@ func (t *target) create(ctx context.Context) error {
 		} else if exists {
 			continue
 		}
+
 		index := int32(i)
 		want := t.list.entries[i]
 		n, err := c.node(index)
 		if err == nil {
 			err = t.createEntry(n, index, linked)
 		}
+
 		probe := entry{header: header{Mode: want.Mode, UID: want.UID, GID: want.GID}, extra: want.xattrs()}
 		if err == nil && want.Link == 0 && !probed[probe] && len(probed) < maxProbes {
 			probed[probe] = true
@@ -194,6 +203,7 @@ func (t *target) create(ctx context.Context) error {
 			return fileError(t.list.pathOf(index), err)
 		}
 	}
+
 	return nil
 }
 
@@ -210,12 +220,14 @@ func (t *target) createEntry(n *node, index int32, linked *cursor) error {
 			t.sums[want.Link] = t.cache.of(first) // the link changes the ctime, which would hide a foreign write
 		}
 	}
+
 	if err := n.changeParent("create", func() error { return n.create(want, first) }); err != nil {
 		return err
 	}
 	if err := n.lstat(); err != nil {
 		return err
 	}
+
 	switch {
 	case want.kind() == unix.S_IFDIR:
 		return n.chmod(0o700) // a default ACL may have closed it
@@ -226,6 +238,7 @@ func (t *target) createEntry(n *node, index int32, linked *cursor) error {
 	case want.Link != 0 && t.sums[want.Link] != nil:
 		t.sums[want.Link].stamp = stampOf(&n.stat)
 	}
+
 	return nil
 }
 
@@ -245,6 +258,7 @@ func (n *node) create(want *entry, first *node) error {
 		}
 		return cmp.Or(unix.Ftruncate(fd, want.Size), unix.Close(fd))
 	}
+
 	return unix.Linkat(first.dir, first.name, n.dir, n.name, 0)
 }
 
@@ -254,6 +268,7 @@ func (t *target) setMetadata(n *node, have entry, index int32) (entry, error) {
 	if lostMetadata(&have, want) == "" {
 		return have, nil
 	}
+
 	have, err := n.setMetadata(&have, want)
 	if err != nil {
 		return entry{}, err
@@ -265,6 +280,7 @@ func (t *target) setMetadata(n *node, have entry, index int32) (entry, error) {
 	if sums := t.sums[index]; sums != nil {
 		sums.stamp = stampOf(&n.stat)
 	}
+
 	return have, nil
 }
 
@@ -276,6 +292,7 @@ func (t *target) finish(ctx context.Context) (string, error) {
 		return nil
 	}}
 	defer reader.cursor.close()
+
 	var next int32
 	w := &walker{scope: t.scope, list: &t.list, fail: fileError}
 	w.visit = func(n *node) (int32, error) {
@@ -287,6 +304,7 @@ func (t *target) finish(ctx context.Context) (string, error) {
 		if int(index) == len(t.list.entries) || !have.isSameFile(t.list.entries[index]) {
 			return noEntry, errForeignWrite(t.list.path(n.parent, n.name))
 		}
+
 		next++
 		w.noteLinks(n, index)
 		if have.kind() == unix.S_IFREG {
@@ -295,10 +313,12 @@ func (t *target) finish(ctx context.Context) (string, error) {
 				return noEntry, err
 			}
 		}
+
 		have, err = t.setMetadata(n, have, index)
 		digest.addEntry(have)
 		return index, err
 	}
+
 	if err := w.walk(ctx); err != nil {
 		return "", err
 	} else if int(next) < len(t.list.entries) {

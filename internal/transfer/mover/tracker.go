@@ -64,6 +64,7 @@ func newTracker(volumes []volume, timing timing) *tracker {
 			t.skips.Unsupported = true
 		}
 	}
+
 	t.skips.Settling = len(t.devices) > 0
 	return t
 }
@@ -87,12 +88,14 @@ func (t *tracker) observe(n *node) *trackedFile {
 	if !t.devices[n.id().device] {
 		return nil
 	}
+
 	f := t.files[n.id()]
 	stat := fileStat{n.stat.Size, n.stat.Mtim.Nano(), n.stat.Ctim.Nano()}
 	if f == nil || f.stat != stat {
 		f = &trackedFile{id: n.id(), stat: stat, seen: t.now(), changed: f != nil || !t.firstScan.IsZero()}
 		t.files[f.id] = f
 	}
+
 	f.round = t.round
 	return f
 }
@@ -105,6 +108,7 @@ func (t *tracker) finishScan() {
 	if t.firstScan.IsZero() {
 		t.firstScan = t.now()
 	}
+
 	for id, f := range t.files {
 		if f.round != t.round {
 			delete(t.files, id)
@@ -133,6 +137,7 @@ func (t *tracker) startProof(fd int, f *trackedFile) *proof {
 	if _, err := unix.Seek(fd, 0, unix.SEEK_DATA); err != nil && !errors.Is(err, unix.ENXIO) {
 		return nil
 	}
+
 	// The file may have been replaced since the scan, so check that fd has the same inode.
 	var stat unix.Statx_t
 	if unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_INO, &stat) != nil || stat.Attributes&unix.STATX_ATTR_DAX != 0 ||

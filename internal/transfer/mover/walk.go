@@ -57,12 +57,15 @@ func (n *node) eachChild(index int32, visit func(*node) error) error {
 	if err != nil {
 		return err
 	}
+
 	dir := os.NewFile(uintptr(fd), n.name)
 	defer func() { _ = dir.Close() }()
+
 	names, err := sortedNames(dir)
 	if err != nil {
 		return err
 	}
+
 	child := &node{dir: fd, parent: index}
 	for _, child.name = range names {
 		if err := visit(child); err != nil {
@@ -84,6 +87,7 @@ func sortedNames(dir interface{ Readdirnames(int) ([]string, error) }) (names []
 	if !errors.Is(err, io.EOF) {
 		return nil, os.NewSyscallError("read directory", err)
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names), nil // a file that is replaced meanwhile can appear twice
 }
@@ -122,6 +126,7 @@ func (w *walker) walkNode(ctx context.Context, n *node) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	index := int32(noEntry)
 	err := n.lstat()
 	if err == nil && !w.skips(n) {
@@ -143,6 +148,7 @@ func (w *walker) walkNode(ctx context.Context, n *node) error {
 	case n.parent == noEntry:
 		return fileError(w.list.path(n.parent, n.name), err)
 	}
+
 	return w.fail(w.list.path(n.parent, n.name), err)
 }
 
@@ -192,14 +198,17 @@ func (c *cursor) node(index int32) (*node, error) {
 		c.keep(depth + 1)
 		return &node{dir: c.fds[depth], name: e.name, parent: e.Parent}, nil
 	}
+
 	parent, err := c.node(e.Parent)
 	if err != nil {
 		return nil, err
 	}
+
 	fd, err := parent.open(unix.O_PATH | unix.O_DIRECTORY)
 	if err != nil {
 		return nil, err
 	}
+
 	c.indexes = append(c.indexes, e.Parent)
 	c.fds = append(c.fds, fd)
 	return &node{dir: fd, name: e.name, parent: e.Parent}, nil

@@ -59,6 +59,7 @@ func diagnose(e end, in evidence) *obstacle {
 	case lacksNode(in.pod):
 		return cmp.Or(diagnoseStorage(e, in.pvcEvents), diagnoseScheduling(e, in))
 	}
+
 	return diagnoseContainer(e, in)
 }
 
@@ -88,6 +89,7 @@ func diagnoseStorage(e end, pvcEvents [][]corev1.Event) (found *obstacle) {
 		if event == nil {
 			continue
 		}
+
 		pvc := event.InvolvedObject.Name
 		message := event.Message
 		switch {
@@ -98,6 +100,7 @@ func diagnoseStorage(e end, pvcEvents [][]corev1.Event) (found *obstacle) {
 			found = waitf("PVC %s of %s is not provisioned: %s", pvc, e, message)
 		}
 	}
+
 	return found
 }
 
@@ -106,6 +109,7 @@ func diagnoseScheduling(e end, in evidence) *obstacle {
 	if in.pod.Annotations[v1alpha1.AnnotationMoverReservation] != "" {
 		reserves = ", which reserves the workload's requests,"
 	}
+
 	if c := failedCondition(in.pod, v1alpha1.PodConditionOffloaded); c != nil {
 		switch {
 		case c.Reason == v1alpha1.ReasonTwinUnschedulable:
@@ -115,6 +119,7 @@ func diagnoseScheduling(e end, in evidence) *obstacle {
 		}
 		return waitf("pod %s of %s cannot start there: %s", in.pod.Name, e, c.Message)
 	}
+
 	if c := failedCondition(in.pod, corev1.PodScheduled); c != nil {
 		return waitf("pod %s of %s%s is unschedulable: %s", in.pod.Name, e, reserves, c.Message)
 	}
@@ -132,6 +137,7 @@ func diagnoseContainer(e end, in evidence) *obstacle {
 			return waitf("%s cannot run the workload's image %s, so the pod could not start there either: %s", e, init.Image, w.Message)
 		}
 	}
+
 	waiting := ptr.Deref(status.State.Waiting, corev1.ContainerStateWaiting{})
 	switch {
 	case status.State.Running != nil && e.peer() != "":
@@ -148,6 +154,7 @@ func diagnoseContainer(e end, in evidence) *obstacle {
 	default:
 		return waitf("pod %s of %s cannot start: %s", in.pod.Name, e, waiting.Message)
 	}
+
 	// That the pod was unschedulable before it got its node is no longer a cause.
 	if event := latestEvent(in.events, func(e *corev1.Event) bool { return isWarning(e) && e.Reason != "FailedScheduling" }); event != nil {
 		if isPVCMountFailure(event, in.pod) && in.pod.Annotations[v1alpha1.AnnotationMoverHost] != "" {
@@ -196,6 +203,7 @@ func lastExit(pod *corev1.Pod) string {
 			"ResourceQuotas, and start the transfer again",
 			pod.Spec.Containers[0].Resources.Limits.Memory())
 	}
+
 	return strings.TrimSuffix(fmt.Sprintf("it exited with code %d: %s", exit.ExitCode, strings.TrimSpace(exit.Message)), ": ")
 }
 
@@ -230,5 +238,6 @@ func latestEvent(events []corev1.Event, matches func(*corev1.Event) bool) (lates
 			at = seen.Time
 		}
 	}
+
 	return latest
 }

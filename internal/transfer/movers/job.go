@@ -42,11 +42,13 @@ func newJob(cfg Config, e end, spec Spec, s *setup) *batchv1.Job {
 		template.Annotations[v1alpha1.AnnotationMoverReservation] = hash
 		reserve(&template.Spec, spec)
 	}
+
 	job := &batchv1.Job{ObjectMeta: e.meta(), Spec: batchv1.JobSpec{
 		Template:             template,
 		BackoffLimit:         new(int32(math.MaxInt32)),
 		PodReplacementPolicy: new(batchv1.Failed), // two receivers must never write to one disk
 	}}
+
 	data, _ := json.Marshal(template) // never fails
 	job.Annotations = map[string]string{v1alpha1.AnnotationMoverHash: shortHash(data)}
 	return job
@@ -130,9 +132,11 @@ func pullSecrets(cfg Config, spec Spec) (out []corev1.LocalObjectReference) {
 	if spec.Pod != nil {
 		all = append(all, spec.Pod.Spec.ImagePullSecrets...) // with those of its ServiceAccount
 	}
+
 	for _, name := range cfg.ImagePullSecrets {
 		all = append(all, corev1.LocalObjectReference{Name: name})
 	}
+
 	for _, secret := range all {
 		if !slices.Contains(out, secret) {
 			out = append(out, secret)
@@ -155,6 +159,7 @@ func isMisplaced(e end, running *corev1.Pod, spec Spec) bool {
 	case e.peer() == "":
 		return running.Spec.NodeName != want
 	}
+
 	return running.Annotations[v1alpha1.AnnotationMoverHost] != want
 }
 
@@ -171,6 +176,7 @@ func isOutdated(have, want *batchv1.Job, pods []*corev1.Pod, now time.Time) bool
 	case slices.ContainsFunc(pods, isActive) || ptr.Deref(have.Spec.Suspend, false):
 		return false
 	}
+
 	hasEnded := len(pods) > 0 || have.Status.Failed+have.Status.Succeeded > 0 ||
 		slices.ContainsFunc(have.Status.Conditions, func(c batchv1.JobCondition) bool { return c.Type == batchv1.JobFailed })
 	return hasEnded && now.Sub(have.CreationTimestamp.Time) >= minJobAge

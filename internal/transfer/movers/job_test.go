@@ -38,11 +38,13 @@ func toPeer() Spec {
 			},
 		},
 	}
+
 	pod := &corev1.Pod{ObjectMeta: *template.ObjectMeta.DeepCopy(), Spec: *template.Spec.DeepCopy()}
 	pod.Name = "db-0"
 	pod.UID = "pod-1"
 	pod.Labels[appsv1.StatefulSetPodNameLabel] = "db-0"
 	pod.Spec.NodeName = "home-1"
+
 	return Spec{
 		Transfer: &v1alpha1.VolumeTransfer{
 			ObjectMeta: metav1.ObjectMeta{Name: "db-0-to-west", UID: "transfer-1"},
@@ -121,6 +123,7 @@ func TestJob_PodSecurity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, level := range []podsecurity.Level{podsecurity.LevelBaseline, podsecurity.LevelRestricted} {
 		for _, spec := range []Spec{toPeer(), toHome()} {
 			for _, sends := range []bool{true, false} {
@@ -151,6 +154,7 @@ func constrained(spec Spec) Spec {
 	s.PriorityClassName = "high"
 	s.Tolerations = []corev1.Toleration{{Key: "dedicated", Value: "db"}}
 	s.Containers[1].Resources.Limits = corev1.ResourceList{"example.com/gpu": resource.MustParse("2")}
+
 	s.Affinity = &corev1.Affinity{
 		NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
 			NodeSelectorTerms: []corev1.NodeSelectorTerm{
@@ -165,6 +169,7 @@ func constrained(spec Spec) Spec {
 			TopologyKey: corev1.LabelHostname, LabelSelector: &metav1.LabelSelector{}, MatchLabelKeys: []string{"app"},
 		}}},
 	}
+
 	s.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{{
 		TopologyKey: corev1.LabelTopologyZone, MaxSkew: 1, WhenUnsatisfiable: corev1.DoNotSchedule, LabelSelector: siblings(),
 	}}
@@ -186,6 +191,7 @@ func TestSchedule(t *testing.T) {
 		}
 		return toYAML(t, out)
 	}
+
 	golden.Compare(t, "scheduling", map[string]string{
 		"receiver at home":              render(constrained(toHome()), false),
 		"receiver at home, without pod": render(withoutPod(constrained(toHome())), false),
@@ -210,6 +216,7 @@ func TestSchedule_TwinsShareAHost(t *testing.T) {
 	deployment.Pod.Labels = map[string]string{
 		"app": "db", appsv1.DefaultDeploymentUniqueLabelKey: "abc", "role": "leader", v1alpha1.KeyEvents: "All",
 	}
+
 	for name, row := range map[string]struct {
 		spec Spec
 		want map[string]string
@@ -266,6 +273,7 @@ func TestIdentity(t *testing.T) {
 			if row.edit != nil {
 				row.edit(&spec)
 			}
+
 			id, err := identityFor(spec, namespace, []corev1.Node{*virtualNodeWith(row.peer)})
 			got, _ := json.Marshal(id)
 			if err != nil {
@@ -308,11 +316,13 @@ func TestResources(t *testing.T) {
 			if row.capacity != "" {
 				volumes[0].Capacity = resource.MustParse(row.capacity)
 			}
+
 			r := resourcesFor(volumes,
 				[]corev1.LimitRange{{Spec: corev1.LimitRangeSpec{Limits: []corev1.LimitRangeItem{{
 					Min: resourceList(row.least), Max: resourceList(row.most), MaxLimitRequestRatio: resourceList(row.ratio),
 				}}}}},
 				[]corev1.ResourceQuota{{Status: corev1.ResourceQuotaStatus{Hard: resourceList(row.hard), Used: resourceList(row.used)}}})
+
 			if got := fmt.Sprintf("%s-%s %s-%s", r.Requests.Cpu(), r.Limits.Cpu(), r.Requests.Memory(), r.Limits.Memory()); got != row.want {
 				t.Errorf("%s: got %s, want %s", name, got, row.want)
 			}
@@ -348,6 +358,7 @@ func TestIsOutdated(t *testing.T) {
 			if row.edit != nil {
 				row.edit(have)
 			}
+
 			var pods []*corev1.Pod
 			if row.phase != "" {
 				pods = append(pods, &corev1.Pod{Status: corev1.PodStatus{Phase: row.phase}})
@@ -371,6 +382,7 @@ func TestPolicies(t *testing.T) {
 			return nil
 		},
 	})
+
 	golden.Compare(t, "policies", map[string]string{
 		"home":                        toYAML(t, homePolicy(Config{}, home, netip.MustParseAddr("2001:db8::2")).Spec),
 		"home, host network, no twin": toYAML(t, homePolicy(Config{HostNetwork: true}, home, netip.Addr{}).Spec),

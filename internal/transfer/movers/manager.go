@@ -54,6 +54,7 @@ func (m *Manager) Sync(ctx context.Context, spec Spec) (State, error) {
 		state.Status, err = p.sync(ctx)
 		state.ReceiverReady = p.isReceiverReady()
 	}
+
 	switch o, ok := errors.AsType[*obstacle](err); {
 	case !ok:
 		state.Started = err == nil && !spec.Connect
@@ -63,6 +64,7 @@ func (m *Manager) Sync(ctx context.Context, spec Spec) (State, error) {
 	default:
 		state.Waiting = o.message
 	}
+
 	return state, nil
 }
 
@@ -86,6 +88,7 @@ func (p *pass) audit(ctx context.Context) (digest string, _ error) {
 			return exit.Message, nil
 		}
 	}
+
 	job, err := p.reconcileJob(ctx, e, p.spec)
 	if pod := p.running(e); err != nil || (pod != nil && containerStatus(pod).State.Running != nil) {
 		return "", err
@@ -99,15 +102,18 @@ func (m *Manager) StartFinalRound(ctx context.Context, transfer *v1alpha1.Volume
 	if err != nil {
 		return err
 	}
+
 	pods, err := m.listPods(ctx, transfer)
 	if err != nil {
 		return err
 	}
+
 	home, _ := endsOf(transfer)
 	pod := runningPod(home.pods(pods))
 	if s == nil || !isServing(pod) {
 		return fmt.Errorf("start the final round of transfer %s: %s is not running", transfer.Name, home)
 	}
+
 	client, err := m.controlClient(pod, s)
 	if err == nil {
 		err = client.StartFinalRound(ctx, nonce)
@@ -129,6 +135,7 @@ func (m *Manager) Stop(ctx context.Context, transfer *v1alpha1.VolumeTransfer, k
 	if err != nil {
 		return false, err
 	}
+
 	keepsReceiver := slices.Contains(keep, mover.Receiver)
 	var stopped []end
 	gone = true
@@ -137,22 +144,27 @@ func (m *Manager) Stop(ctx context.Context, transfer *v1alpha1.VolumeTransfer, k
 		if slices.Contains(keep, role) && (keepsReceiver || runningPod(e.pods(all)) != nil) {
 			continue
 		}
+
 		existed, err := m.jobs(transfer).remove(ctx, e.name())
 		if err != nil {
 			return false, err
 		}
+
 		stopped = append(stopped, e)
 		gone = gone && !existed
 	}
+
 	if all, err = m.listPods(ctx, transfer); err != nil {
 		return false, err
 	}
+
 	for _, e := range stopped {
 		if err := m.deletePods(ctx, e.pods(all)); err != nil {
 			return false, err
 		}
 		gone = gone && len(e.pods(all)) == 0
 	}
+
 	if keepsReceiver {
 		return false, nil
 	}
@@ -173,6 +185,7 @@ func (m *Manager) removeSetup(ctx context.Context, transfer *v1alpha1.VolumeTran
 	if secret == nil {
 		return err
 	}
+
 	home, remote := endsOf(transfer)
 	for _, e := range []end{remote, home} {
 		if _, err := m.secrets(transfer, transfer.Spec.Namespace).remove(ctx, e.name()); err != nil {
@@ -182,5 +195,6 @@ func (m *Manager) removeSetup(ctx context.Context, transfer *v1alpha1.VolumeTran
 			return err
 		}
 	}
+
 	return deleteObject(ctx, system.client, system.kind, secret)
 }

@@ -60,6 +60,7 @@ func newFixture(t *testing.T, spec Spec) *fixture {
 		a.(clienttesting.CreateAction).GetObject().(metav1.Object).SetUID(types.UID(fmt.Sprint(f.created)))
 		return false, nil, nil
 	})
+
 	f.client.PrependReactor("delete", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		object, err := f.client.Tracker().Get(a.GetResource(), a.GetNamespace(), a.(clienttesting.DeleteAction).GetName())
 		if err != nil {
@@ -68,6 +69,7 @@ func newFixture(t *testing.T, spec Spec) *fixture {
 		object.(*corev1.Pod).DeletionTimestamp = new(metav1.Now())
 		return true, nil, f.client.Tracker().Update(a.GetResource(), object, a.GetNamespace())
 	})
+
 	f.client.PrependReactor("list", "events", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		return true, &corev1.EventList{Items: slices.DeleteFunc(slices.Clone(f.events), func(e corev1.Event) bool {
 			return !a.(clienttesting.ListAction).GetListRestrictions().Fields.Matches(
@@ -129,12 +131,14 @@ func (f *fixture) run(e end, edits ...func(*corev1.Pod)) *corev1.Pod {
 			Name: containerName, State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}},
 		}},
 	}}
+
 	pod.Name = e.name() + "-abcde"
 	pod.Spec.NodeName = "spillway-west"
 	if e.peer() == "" {
 		pod.Spec.NodeName = "home-1"
 		pod.Status.PodIP = homeIP
 	}
+
 	for _, edit := range edits {
 		edit(pod)
 	}
@@ -187,14 +191,17 @@ func TestSync_Connects(t *testing.T) {
 	if !reflect.DeepEqual(f.settings, want) || f.address != homeIP+":7451" {
 		t.Errorf("sent %+v to %s", f.settings, f.address)
 	}
+
 	policy := must(f.client.NetworkingV1().NetworkPolicies("shop").Get(t.Context(), f.home.name(), metav1.GetOptions{}))
 	if got := policy.Spec.Egress[0].To[0].IPBlock.CIDR; got != remoteIP+"/32" {
 		t.Errorf("egress to %s", got)
 	}
+
 	f.writes(func() { f.sync() })
 	if got := len(f.client.Actions()); got != 2 {
 		t.Errorf("%d requests while connected", got)
 	}
+
 	f.status.Connected = false
 	if got := f.writes(func() { f.sync() }); got != nil {
 		t.Errorf("wrote %v without a difference", got)
@@ -202,6 +209,7 @@ func TestSync_Connects(t *testing.T) {
 	if err := f.manager().StartFinalRound(t.Context(), spec.Transfer, "nonce"); err != nil || f.nonce != "nonce" {
 		t.Errorf("final round %q: %v", f.nonce, err)
 	}
+
 	f.terminate(f.home)
 	if err := f.manager().StartFinalRound(t.Context(), spec.Transfer, "next"); err == nil {
 		t.Error("a final round started without a mover")
@@ -236,6 +244,7 @@ func TestSync_KeepsKeysApart(t *testing.T) {
 			t.Errorf("%s stays at home: %t", secret.Name, staysAtHome)
 		}
 	}
+
 	if _, err := mover.NewClient(f.address, f.keys); err != nil || len(secrets) != 2 {
 		t.Errorf("%d Secrets: %v", len(secrets), err)
 	}
@@ -292,9 +301,11 @@ func TestSync_SenderFollowsThePod(t *testing.T) {
 				}
 				return
 			}
+
 			if state.Status.Connected || f.job(sender) != nil || !slices.Contains(writes, "delete pods") || f.job(sender.other()) == nil {
 				t.Fatalf("state %+v after %v", state, writes)
 			}
+
 			f.terminate(sender)
 			f.sync()
 			if got := f.job(sender).Spec.Template.Annotations[v1alpha1.AnnotationMoverHost]; got != hostOf(sender, f.spec.Pod) {
@@ -329,6 +340,7 @@ func TestSync_RestoresKeys(t *testing.T) {
 	if f.job(f.home) != nil {
 		t.Error("the mover keeps running with another key")
 	}
+
 	f.terminate(f.home)
 	f.sync()
 	if got := must(secrets.Get(t.Context(), secret.Name, metav1.GetOptions{})).Data["key"]; !bytes.Equal(got, want) || f.job(f.home) == nil {
@@ -352,10 +364,12 @@ func TestForeignObjects(t *testing.T) {
 			if state := f.sync(); !strings.Contains(state.Refused, "does not belong to this transfer") {
 				t.Errorf("%T: %+v", object, state)
 			}
+
 			f.stop()
 			if !f.stop() {
 				t.Errorf("%T: a user's pod counts as a mover", object)
 			}
+
 			kind := strings.ToLower(strings.Split(fmt.Sprintf("%T", object), ".")[1][:3])
 			for _, a := range f.client.Actions() {
 				if d, ok := a.(clienttesting.DeleteActionImpl); ok &&
@@ -374,21 +388,25 @@ func TestStop(t *testing.T) {
 			t.Fatal("gone while both pods terminate")
 		}
 	}
+
 	f.terminate(f.home)
 	if f.stop() {
 		t.Fatal("gone while one pod terminates")
 	}
+
 	pod := must(f.client.CoreV1().Pods("shop").Get(t.Context(), f.remote.name()+"-abcde", metav1.GetOptions{}))
 	pod.DeletionGracePeriodSeconds = new(int64(0))
 	must(f.client.CoreV1().Pods("shop").Update(t.Context(), pod, metav1.UpdateOptions{}))
 	if f.stop() {
 		t.Fatal("gone although a pod that was deleted by force may be running")
 	}
+
 	pod.Status.Phase = corev1.PodFailed
 	must(f.client.CoreV1().Pods("shop").Update(t.Context(), pod, metav1.UpdateOptions{}))
 	if !f.stop() {
 		t.Fatal("waits for a finalizer")
 	}
+
 	left := len(must(f.client.CoreV1().Secrets("").List(t.Context(), metav1.ListOptions{})).Items) +
 		len(must(f.client.NetworkingV1().NetworkPolicies("").List(t.Context(), metav1.ListOptions{})).Items) +
 		len(must(f.client.BatchV1().Jobs("").List(t.Context(), metav1.ListOptions{})).Items)
@@ -432,6 +450,7 @@ func TestSync_Explains(t *testing.T) {
 	failedCreate := func(message string) func(*fixture) {
 		return func(f *fixture) { f.addEvent(f.job(f.remote).UID, warning, "FailedCreate", message) }
 	}
+
 	pvcEvents := func(about types.UID, events ...[3]string) func(*fixture) {
 		return func(f *fixture) {
 			f.run(f.remote, unplaced)
@@ -440,6 +459,7 @@ func TestSync_Explains(t *testing.T) {
 			}
 		}
 	}
+
 	missingClass := [3]string{warning, "ProvisioningFailed", noClass}
 	for name, row := range map[string]struct {
 		arrange          func(*fixture) // the sender is running

@@ -28,11 +28,13 @@ func homePolicy(cfg Config, home end, remote netip.Addr) *networkingv1.NetworkPo
 			MatchLabels: map[string]string{corev1.LabelMetadataName: v1alpha1.SystemNamespace},
 		}}}
 	}
+
 	policy := &networkingv1.NetworkPolicy{ObjectMeta: home.meta(), Spec: networkingv1.NetworkPolicySpec{
 		PodSelector: selectorOf(home),
 		PolicyTypes: []networkingv1.PolicyType{networkingv1.PolicyTypeIngress, networkingv1.PolicyTypeEgress},
 		Ingress:     []networkingv1.NetworkPolicyIngressRule{control},
 	}}
+
 	if remote.IsValid() {
 		block := &networkingv1.IPBlock{CIDR: netip.PrefixFrom(remote, remote.BitLen()).String()}
 		policy.Spec.Egress = []networkingv1.NetworkPolicyEgressRule{{

@@ -64,12 +64,14 @@ func reserve(out *corev1.PodSpec, spec Spec) {
 			}
 		}
 	}
+
 	pullImages(out, images)
 	resources := out.Containers[0].Resources.DeepCopy()
 	for _, s := range specs {
 		raise(resources.Requests, requestsOf(s))
 		raise(resources.Limits, resource.PodLimits(&corev1.Pod{Spec: *s}, resource.PodResourcesOptions{}))
 	}
+
 	raise(resources.Limits, resources.Requests) // no limit may be below its request, and devices and huge pages require a limit
 	out.Containers[0].Resources = *resources
 }
@@ -91,6 +93,7 @@ func pullImages(out *corev1.PodSpec, images map[string]corev1.PullPolicy) {
 	if len(images) == 0 {
 		return
 	}
+
 	container := func(name, image string, policy corev1.PullPolicy) corev1.Container {
 		security := own.SecurityContext.DeepCopy()
 		security.Capabilities.Add = nil
@@ -100,6 +103,7 @@ func pullImages(out *corev1.PodSpec, images map[string]corev1.PullPolicy) {
 			TerminationMessagePolicy: corev1.TerminationMessageFallbackToLogsOnError,
 		}
 	}
+
 	first := container(copyContainer, own.Image, own.ImagePullPolicy)
 	first.Args = []string{"copy-self", program}
 	out.InitContainers = []corev1.Container{first}
@@ -108,6 +112,7 @@ func pullImages(out *corev1.PodSpec, images map[string]corev1.PullPolicy) {
 		c.Command = []string{program, "version"}
 		out.InitContainers = append(out.InitContainers, c)
 	}
+
 	out.Volumes = append(out.Volumes, corev1.Volume{Name: programVolume, VolumeSource: corev1.VolumeSource{
 		EmptyDir: &corev1.EmptyDirVolumeSource{},
 	}})
@@ -133,6 +138,7 @@ func (p *pass) reconcileHolder(ctx context.Context) error {
 		spec.Template = &template
 		_, err = p.reconcileJob(ctx, holder, spec)
 	}
+
 	if _, ok := errors.AsType[*obstacle](err); ok {
 		return nil
 	}

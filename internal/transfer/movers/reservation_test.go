@@ -35,6 +35,7 @@ func TestReserve(t *testing.T) {
 			r.Requests.Cpu().String() != "100m" || gpus.Value() != 1 {
 			t.Errorf("the receiver has %v", r)
 		}
+
 		var images []string
 		for _, c := range pod.Spec.InitContainers {
 			images = append(images, c.Image)
@@ -42,6 +43,7 @@ func TestReserve(t *testing.T) {
 				t.Errorf("%s mounts %v", c.Name, c.VolumeMounts)
 			}
 		}
+
 		if !slices.Equal(images, []string{"spillwayd:1", "postgres:18", "proxy:1"}) {
 			t.Errorf("the receiver pulls %v", images)
 		}
@@ -84,10 +86,12 @@ func TestSync_ReservesAgainForANewImage(t *testing.T) {
 	if !f.sync().ReceiverReady {
 		t.Error("the receiver is replaced while the pod is down")
 	}
+
 	f.spec.Transfer.Status.StopTime = nil
 	if state := f.sync(); state.ReceiverReady || state.Status.Connected || f.job(f.remote) != nil || f.job(holder) != nil {
 		t.Errorf("the old reservation still counts: %+v", state)
 	}
+
 	f.terminate(f.remote)
 	f.sync()
 	f.run(f.remote, func(pod *corev1.Pod) {
@@ -106,11 +110,13 @@ func TestStop_KeepsThePlace(t *testing.T) {
 		if holderRuns {
 			f.run(holder)
 		}
+
 		stop(mover.Receiver, mover.Holder)
 		f.terminate(f.home)
 		if stop(mover.Receiver, mover.Holder) || f.job(f.home) != nil || f.job(f.remote) == nil || f.job(holder) == nil {
 			t.Error("not only the sender is stopped")
 		}
+
 		stop(mover.Holder)
 		f.terminate(f.remote)
 		if !stop(mover.Holder) || (f.job(holder) != nil) != holderRuns {
@@ -154,11 +160,13 @@ func TestAudit(t *testing.T) {
 	f.spec.Transfer.Status.Restricted = true
 	auditor := end{f.spec.Transfer, mover.Auditor}
 	must(f.manager().Audit(t.Context(), f.spec))
+
 	pod := f.job(auditor).Spec.Template.Spec
 	if source := pod.Volumes[0].PersistentVolumeClaim; source.ClaimName != "source" || !source.ReadOnly || pod.SecurityContext.FSGroup != nil ||
 		!slices.Contains(pod.Containers[0].Args, "--restricted") {
 		t.Errorf("the auditor has %+v", pod)
 	}
+
 	f.run(auditor, func(pod *corev1.Pod) {
 		pod.Status.Phase = corev1.PodSucceeded
 		pod.Status.ContainerStatuses[0].State = corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: "digest"}}

@@ -26,6 +26,7 @@ func resourcesFor(volumes []v1alpha1.TransferVolume, ranges []corev1.LimitRange,
 	for i := range volumes {
 		memory += volumes[i].Capacity.Value() / 1024 / mi * mi // for the hashes of blocks
 	}
+
 	out := corev1.ResourceRequirements{Requests: corev1.ResourceList{}, Limits: corev1.ResourceList{}}
 	for _, b := range []bounds{
 		{name: corev1.ResourceCPU, request: 100, limit: 2000, minRequest: 10, minLimit: 100},
@@ -36,6 +37,7 @@ func resourcesFor(volumes []v1alpha1.TransferVolume, ranges []corev1.LimitRange,
 		out.Requests[b.name] = b.quantity(b.request)
 		out.Limits[b.name] = b.quantity(b.limit)
 	}
+
 	return out
 }
 
@@ -47,6 +49,7 @@ func (b *bounds) fitQuotas(quotas []corev1.ResourceQuota) {
 		if len(quota.Spec.Scopes) > 0 || quota.Spec.ScopeSelector != nil {
 			continue
 		}
+
 		share := func(name corev1.ResourceName) int64 {
 			hard, ok := quota.Status.Hard[name]
 			if !ok {
@@ -54,6 +57,7 @@ func (b *bounds) fitQuotas(quotas []corev1.ResourceQuota) {
 			}
 			return (b.value(hard) - b.value(quota.Status.Used[name])) / 2
 		}
+
 		b.request = max(b.minRequest, min(b.request, share(b.name), share("requests."+b.name)))
 		b.limit = max(b.minLimit, min(b.limit, share("limits."+b.name)))
 	}
@@ -77,6 +81,7 @@ func (b *bounds) fitLimitRanges(ranges []corev1.LimitRange) {
 			}
 		}
 	}
+
 	b.request = min(max(b.request, least), most)
 	b.limit = min(max(b.limit, b.request), most)
 	if float64(b.limit) > float64(b.request)*ratio {

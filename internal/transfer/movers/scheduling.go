@@ -52,10 +52,12 @@ func schedule(out *corev1.PodSpec, e end, spec Spec) {
 		workload.NodeSelector = nil
 		workload.Affinity = nil
 	}
+
 	out.NodeSelector = workload.NodeSelector
 	if workload.Affinity != nil {
 		out.Affinity.NodeAffinity = workload.Affinity.NodeAffinity
 	}
+
 	if e.peer() == "" {
 		require(out.Affinity, corev1.NodeSelectorRequirement{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist})
 	} else {
@@ -63,6 +65,7 @@ func schedule(out *corev1.PodSpec, e end, spec Spec) {
 			Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpIn, Values: []string{e.peer()},
 		})
 	}
+
 	if e.atSource() {
 		// Its disk exists, and decides the rest. Users cordon a node before they move its data away.
 		out.Tolerations = append(out.Tolerations, corev1.Toleration{
@@ -70,9 +73,11 @@ func schedule(out *corev1.PodSpec, e end, spec Spec) {
 		})
 		return
 	}
+
 	if e.peer() != "" {
 		require(out.Affinity, nodepool.SizeRequirements(requestsOf(workload))...) // only pools in which the workload fits
 	}
+
 	copyPodAffinity(out.Affinity, workload.Affinity, spec)
 	out.TopologySpreadConstraints = spreadConstraints(workload.TopologySpreadConstraints, e, spec)
 }
@@ -90,6 +95,7 @@ func scheduleBeside(out *corev1.PodSpec, e end, spec Spec) {
 		}}
 		return
 	}
+
 	// The affinity is for the provider's scheduler. Home's would reject the virtual node, which has no host name label.
 	out.NodeName = spec.Pod.Spec.NodeName
 	out.Affinity.PodAffinity = &corev1.PodAffinity{RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{{
@@ -116,10 +122,12 @@ func require(affinity *corev1.Affinity, requirements ...corev1.NodeSelectorRequi
 	if affinity.NodeAffinity == nil {
 		affinity.NodeAffinity = &corev1.NodeAffinity{}
 	}
+
 	required := &affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution
 	if *required == nil {
 		*required = &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{}}}
 	}
+
 	for i := range (*required).NodeSelectorTerms {
 		term := &(*required).NodeSelectorTerms[i]
 		term.MatchExpressions = append(term.MatchExpressions, requirements...)
@@ -141,6 +149,7 @@ func copyPodAffinity(out, workload *corev1.Affinity, spec Spec) {
 	if workload == nil {
 		return
 	}
+
 	adapt := func(required *[]corev1.PodAffinityTerm, preferred *[]corev1.WeightedPodAffinityTerm, relax bool) {
 		if relax {
 			for _, term := range *required {
@@ -148,18 +157,22 @@ func copyPodAffinity(out, workload *corev1.Affinity, spec Spec) {
 			}
 			*required = nil
 		}
+
 		for i := range *required {
 			adaptTerm(&(*required)[i], spec)
 		}
+
 		for i := range *preferred {
 			adaptTerm(&(*preferred)[i].PodAffinityTerm, spec)
 		}
 	}
+
 	out.PodAffinity = workload.PodAffinity
 	if out.PodAffinity != nil {
 		adapt(&out.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution,
 			&out.PodAffinity.PreferredDuringSchedulingIgnoredDuringExecution, true)
 	}
+
 	out.PodAntiAffinity = workload.PodAntiAffinity
 	if out.PodAntiAffinity != nil {
 		adapt(&out.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution,
@@ -179,10 +192,12 @@ func adaptSelector(selector *metav1.LabelSelector, matchKeys, mismatchKeys []str
 	if selector == nil {
 		return
 	}
+
 	labels := spec.Template.Labels
 	if spec.Pod != nil {
 		labels = spec.Pod.Labels
 	}
+
 	add := func(operator metav1.LabelSelectorOperator, keys ...string) {
 		for _, key := range keys {
 			if value, ok := labels[key]; ok {
@@ -191,6 +206,7 @@ func adaptSelector(selector *metav1.LabelSelector, matchKeys, mismatchKeys []str
 			}
 		}
 	}
+
 	add(metav1.LabelSelectorOpIn, matchKeys...)
 	add(metav1.LabelSelectorOpNotIn, mismatchKeys...)
 	add(metav1.LabelSelectorOpNotIn, appsv1.StatefulSetPodNameLabel, appsv1.DefaultDeploymentUniqueLabelKey)
@@ -206,6 +222,7 @@ func spreadConstraints(workload []corev1.TopologySpreadConstraint, e end, spec S
 		if c.WhenUnsatisfiable == corev1.DoNotSchedule && e.peer() == "" && spec.Pod != nil {
 			out = append(out, c)
 		}
+
 		c.WhenUnsatisfiable = corev1.ScheduleAnyway
 		c.MinDomains = nil
 		if !slices.ContainsFunc(out, func(o corev1.TopologySpreadConstraint) bool { // the API allows one per key and action
@@ -214,5 +231,6 @@ func spreadConstraints(workload []corev1.TopologySpreadConstraint, e end, spec S
 			out = append(out, c)
 		}
 	}
+
 	return out
 }

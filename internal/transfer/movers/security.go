@@ -42,6 +42,7 @@ func identityFor(spec Spec, namespace *corev1.Namespace, nodes []corev1.Node) (i
 		first, _, _ := strings.Cut(namespace.Annotations[translate.AnnotationSCCUsers], "/")
 		user.UID, _ = strconv.ParseInt(first, 10, 64)
 	}
+
 	if user.UID == 0 {
 		return identity{}, refusef("%s, so the movers must run as the workload's user, which is root or unknown: "+
 			"set securityContext.runAsUser in %s %s", why, spec.Transfer.Spec.Workload.Kind, spec.Transfer.Spec.Workload.Name)
@@ -58,6 +59,7 @@ func whyNotRoot(namespace *corev1.Namespace, nodes []corev1.Node) string {
 	if namespace.Annotations[translate.AnnotationSCCUsers] != "" {
 		return "OpenShift restricts the users of namespace " + namespace.Name
 	}
+
 	for i := range nodes {
 		if nodes[i].Annotations[v1alpha1.AnnotationPodSecurity] == restricted {
 			return "peer " + nodes[i].Labels[v1alpha1.LabelPeer] + " enforces the Pod Security Standard restricted"
@@ -74,6 +76,7 @@ func workloadIdentity(spec Spec) identity {
 	if len(podSpec.Containers) == 0 {
 		podSpec = &spec.Template.Spec
 	}
+
 	container := mountingContainer(podSpec, spec.Transfer)
 	p := cmp.Or(podSpec.SecurityContext, &corev1.PodSecurityContext{})
 	c := cmp.Or(container.SecurityContext, &corev1.SecurityContext{})
@@ -82,6 +85,7 @@ func workloadIdentity(spec Spec) identity {
 		Groups: slices.Clone(p.SupplementalGroups), FSGroup: p.FSGroup,
 		SELinux: cmp.Or(c.SELinuxOptions, p.SELinuxOptions), SELinuxPolicy: p.SELinuxChangePolicy,
 	}
+
 	for _, status := range pod.Status.ContainerStatuses {
 		if status.Name == container.Name && status.User != nil && status.User.Linux != nil {
 			user := status.User.Linux
@@ -90,9 +94,11 @@ func workloadIdentity(spec Spec) identity {
 			out.Groups = append(out.Groups, user.SupplementalGroups...)
 		}
 	}
+
 	if p.FSGroup != nil {
 		out.Groups = append(out.Groups, *p.FSGroup)
 	}
+
 	slices.Sort(out.Groups)
 	out.Groups = slices.Compact(out.Groups)
 	return out
@@ -109,11 +115,13 @@ func mountingContainer(spec *corev1.PodSpec, transfer *v1alpha1.VolumeTransfer) 
 				})
 		})
 	}
+
 	for _, c := range spec.Containers {
 		if slices.ContainsFunc(c.VolumeMounts, isTransferred) {
 			return c
 		}
 	}
+
 	if len(spec.Containers) == 0 {
 		return corev1.Container{}
 	}
@@ -128,6 +136,7 @@ func (id identity) podSecurityContext(e end) *corev1.PodSecurityContext {
 		SELinuxOptions: id.SELinux, SELinuxChangePolicy: id.SELinuxPolicy,
 		SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
 	}
+
 	if id.UID != 0 && e.role == mover.Receiver {
 		// A new file system belongs to root. After a restart, the kubelet must not change the modes of the copied files.
 		out.FSGroup = cmp.Or(id.FSGroup, new(cmp.Or(ptr.Deref(id.GID, 0), id.UID)))
@@ -147,6 +156,7 @@ func (id identity) securityContext(e end) *corev1.SecurityContext {
 	default:
 		capabilities.Add = []corev1.Capability{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETFCAP"}
 	}
+
 	return &corev1.SecurityContext{
 		Capabilities: capabilities, AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true),
 	}

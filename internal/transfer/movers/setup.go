@@ -68,6 +68,7 @@ func (m *Manager) ensureSetup(ctx context.Context, spec Spec) (*setup, error) {
 	if s, err = m.newSetup(ctx, spec); err != nil {
 		return nil, err
 	}
+
 	data, _ := json.Marshal(s) // never fails
 	meta := objectMeta(spec.Transfer, v1alpha1.SystemNamespace, setupName(spec.Transfer))
 	_, err = m.secrets(spec.Transfer, meta.Namespace).create(ctx, secretAtHome(meta, map[string][]byte{setupKey: data}))
@@ -82,6 +83,7 @@ func (m *Manager) newSetup(ctx context.Context, spec Spec) (*setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("get namespace %s: %w", name, err)
 	}
+
 	nodes, err := core.Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + remote.peer()})
 	if err != nil {
 		return nil, fmt.Errorf("list nodes of peer %s: %w", remote.peer(), err)
@@ -89,18 +91,22 @@ func (m *Manager) newSetup(ctx context.Context, spec Spec) (*setup, error) {
 	if len(nodes.Items) == 0 && !spec.Transfer.Status.Phase.IsCommitted() {
 		return nil, waitf("peer %s has no virtual node: see spillway status", remote.peer())
 	}
+
 	ranges, err := core.LimitRanges(name).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("list LimitRanges of namespace %s: %w", name, err)
 	}
+
 	quotas, err := core.ResourceQuotas(name).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("list ResourceQuotas of namespace %s: %w", name, err)
 	}
+
 	s := &setup{Reserves: true, Resources: resourcesFor(spec.Transfer.Status.Volumes, ranges.Items, quotas.Items)}
 	if s.Identity, err = identityFor(spec, namespace, nodes.Items); err != nil {
 		return nil, err
 	}
+
 	s.HomeKeys, s.RemoteKeys, s.ControllerKeys = mover.NewKeys()
 	return s, nil
 }

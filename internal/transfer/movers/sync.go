@@ -53,16 +53,19 @@ func (p *pass) sync(ctx context.Context) (*mover.Status, error) {
 	if err := p.reconcileHolder(ctx); err != nil {
 		return nil, err
 	}
+
 	status, callErr := p.configure(ctx)
 	if status != nil && status.Connected && p.isInPlace(p.home) && p.isInPlace(p.remote) {
 		return status, nil
 	}
+
 	if err := p.reconcile(ctx); err != nil {
 		if status != nil {
 			status.Connected = false // the mover at home may not have noticed yet
 		}
 		return status, err
 	}
+
 	if status == nil {
 		return nil, waitf("%s does not respond; if this lasts, allow the controller to reach pods on TCP port %d: %v",
 			p.home, mover.ControlPort, callErr)
@@ -100,6 +103,7 @@ func (p *pass) configure(ctx context.Context) (*mover.Status, error) {
 	if !isServing(pod) {
 		return nil, nil
 	}
+
 	t := &p.spec.Transfer.Spec
 	settings := mover.Settings{
 		BandwidthLimit: rate(t.BandwidthLimit), ReadLimit: rate(t.ReadLimit), Paused: t.Paused,
@@ -108,6 +112,7 @@ func (p *pass) configure(ctx context.Context) (*mover.Status, error) {
 	if ip := p.remoteIP(); ip.IsValid() && p.spec.Connect {
 		settings.PeerAddress = netip.AddrPortFrom(ip, mover.DataPort).String()
 	}
+
 	client, err := p.controlClient(pod, p.setup)
 	if err != nil {
 		return nil, err
@@ -121,6 +126,7 @@ func (p *pass) reconcile(ctx context.Context) error {
 	if err := p.reconcilePolicies(ctx); err != nil {
 		return err
 	}
+
 	var worst *obstacle
 	for _, e := range []end{p.remote, p.home} {
 		err := p.reconcileEnd(ctx, e)
@@ -132,6 +138,7 @@ func (p *pass) reconcile(ctx context.Context) error {
 			worst = o
 		}
 	}
+
 	if worst == nil {
 		return nil
 	}
@@ -142,6 +149,7 @@ func (p *pass) reconcilePolicies(ctx context.Context) error {
 	if err := p.applyPolicy(ctx, homePolicy(p.cfg, p.home, p.remoteIP())); err != nil {
 		return err
 	}
+
 	namespace := p.spec.Transfer.Spec.Namespace
 	all, err := p.cfg.Client.NetworkingV1().NetworkPolicies(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -165,6 +173,7 @@ func (p *pass) applyPolicy(ctx context.Context, want *networkingv1.NetworkPolicy
 	case apiequality.Semantic.DeepEqual(have.Spec, want.Spec):
 		return nil
 	}
+
 	patch, _ := json.Marshal([]map[string]any{ // never fails
 		{"op": "test", "path": "/metadata/uid", "value": have.UID}, {"op": "replace", "path": "/spec", "value": want.Spec},
 	})
@@ -184,9 +193,11 @@ func (p *pass) reconcileEnd(ctx context.Context, e end) error {
 		}
 		return progressf("the sender starts when the pod has stopped")
 	}
+
 	if err := p.reconcileSecret(ctx, e); err != nil {
 		return err
 	}
+
 	job, err := p.reconcileJob(ctx, e, p.spec)
 	if err != nil || isServing(p.running(e)) {
 		return err
@@ -211,6 +222,7 @@ func (p *pass) reconcileJob(ctx context.Context, e end, spec Spec) (*batchv1.Job
 	case have == nil || isMisplaced(e, p.running(e), spec) || isOutdated(have, want, pods, time.Now()):
 		return nil, p.restart(ctx, e)
 	}
+
 	return have, nil
 }
 
@@ -227,6 +239,7 @@ func (p *pass) restart(ctx context.Context, e end) error {
 	if _, err := p.jobs(e.transfer).remove(ctx, e.name()); err != nil {
 		return err
 	}
+
 	pods := e.pods(p.pods)
 	if err := p.deletePods(ctx, pods); err != nil {
 		return err
@@ -251,6 +264,7 @@ func (p *pass) reconcileSecret(ctx context.Context, e end) error {
 	case maps.EqualFunc(have.Data, want.Data, bytes.Equal):
 		return nil
 	}
+
 	restarting := p.restart(ctx, e)
 	if _, ok := errors.AsType[*obstacle](restarting); !ok {
 		return restarting
@@ -278,6 +292,7 @@ func (p *pass) gather(ctx context.Context, e end, job *batchv1.Job) (in evidence
 			in.pvcEvents = append(in.pvcEvents, events)
 		}
 	}
+
 	return in, err
 }
 

@@ -25,10 +25,12 @@ func Verify(dir string) (names []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), prefix) {
 			continue
 		}
+
 		data, err := os.ReadFile(filepath.Join(dir, entry.Name()))
 		if err != nil {
 			return nil, err
@@ -38,6 +40,7 @@ func Verify(dir string) (names []string, err error) {
 		}
 		names = append(names, entry.Name())
 	}
+
 	return names, nil
 }
 
@@ -54,6 +57,7 @@ func Add(dir string) error {
 	if err := os.Rename(temporary, filepath.Join(dir, name)); err != nil {
 		return err
 	}
+
 	return syncFile(dir)
 }
 

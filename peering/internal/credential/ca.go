@@ -26,6 +26,7 @@ func (m *Manager) syncCA(ctx context.Context, in input, secrets *Secrets) error 
 	if len(api.CABundle) == 0 || in.issueTime.IsZero() { // an older provider does not allow the request
 		return nil
 	}
+
 	cm, err := m.cfg.Remote.ConfigMaps(api.TenantNamespace).Get(ctx, rootCAConfigMap, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
@@ -33,11 +34,13 @@ func (m *Manager) syncCA(ctx context.Context, in input, secrets *Secrets) error 
 	case err != nil:
 		return fmt.Errorf("get ConfigMap %s from the provider: %w", rootCAConfigMap, err)
 	}
+
 	next := secrets.stored
 	var valid bool
 	if next.ca, valid = additionalCAs(cm.Data[rootCAKey], api.CABundle); !valid || next.ca == secrets.stored.ca {
 		return nil
 	}
+
 	m.cfg.Log.Info("CAs of peer changed", zap.String("peer", m.cfg.Peering.Name))
 	return m.store(ctx, secrets, next)
 }
@@ -47,10 +50,12 @@ func additionalCAs(published string, known []byte) (bundle string, valid bool) {
 	if len(published) > maxCABytes {
 		return "", false
 	}
+
 	certs, err := certutil.ParseCertsPEM([]byte(published))
 	if err != nil {
 		return "", false
 	}
+
 	have, _ := certutil.ParseCertsPEM(known) // without a valid one, there would be no connection
 	certs = slices.DeleteFunc(certs, func(c *x509.Certificate) bool { return slices.ContainsFunc(have, c.Equal) })
 	encoded, err := certutil.EncodeCertificates(certs...)

@@ -132,22 +132,27 @@ func (m *Manager) Update(local, remote *v1alpha1.Peering) {
 	if days := local.Spec.API.RotateAfterDays; days != nil {
 		in.rotateAfter = time.Duration(*days) * 24 * time.Hour
 	}
+
 	if remote != nil && remote.Status.Tenant != nil && !remote.Spec.IsRevoked() {
 		tenant := remote.Status.Tenant
 		in.connected = true
 		in.name = tenant.RenewalSecretName
 		in.remoteRequest = remote.Annotations[v1alpha1.AnnotationRotateCredential]
+
 		for _, warning := range tenant.Warnings {
 			if warning.Reason == v1alpha1.ReasonCredentialDenied {
 				in.denial = warning.Message
 			}
 		}
+
 		if tenant.CredentialIssueTime != nil {
 			in.issueTime = tenant.CredentialIssueTime.UTC()
 		}
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if in != m.input {
 		m.input = in
 		loop.Trigger(m.wake)
@@ -157,6 +162,7 @@ func (m *Manager) Update(local, remote *v1alpha1.Peering) {
 func (m *Manager) run(ctx context.Context) {
 	timer := time.NewTimer(minPollInterval)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -174,14 +180,17 @@ func (m *Manager) sync(ctx context.Context, now time.Time) time.Duration {
 	in := m.input
 	before := m.state
 	m.mu.Unlock()
+
 	if before.Outdated {
 		return resyncInterval
 	}
 	if m.busySince.IsZero() {
 		m.busySince = now
 	}
+
 	syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
+
 	state := before
 	err := m.step(syncCtx, in, &state, now)
 	if ctx.Err() == nil && !reflect.DeepEqual(state, before) {
@@ -196,6 +205,7 @@ func (m *Manager) sync(ctx context.Context, now time.Time) time.Duration {
 		}
 		return min(max(now.Sub(m.busySince)/4, minPollInterval), maxPollInterval)
 	}
+
 	m.busySince = time.Time{}
 	return resyncInterval
 }
@@ -206,12 +216,14 @@ func (m *Manager) step(ctx context.Context, in input, state *State, now time.Tim
 	if err != nil {
 		return err
 	}
+
 	if secrets.stored == (stored{clusterID: secrets.stored.clusterID}) && state.Secrets.stored.token != "" {
 		// The Secret was deleted, but the link still has the credential. Without it, a restart would lock this cluster out.
 		if err := m.store(ctx, &secrets, state.Secrets.stored); err != nil {
 			return err
 		}
 	}
+
 	redeemErr := m.syncInvitation(ctx, &secrets, state, now)
 	if state.Outdated || !in.connected {
 		return redeemErr
@@ -220,6 +232,7 @@ func (m *Manager) step(ctx context.Context, in input, state *State, now time.Tim
 		err = replaceOwnerReferences(ctx, m.cfg.Local, m.cfg.Peering)
 		m.ownersReplaced = err == nil
 	}
+
 	caErr := m.syncCA(ctx, in, &secrets)
 	rotateErr := m.syncRotation(ctx, in, &secrets, state, now)
 	state.Outdated = secrets.stored.ca != state.Secrets.stored.ca

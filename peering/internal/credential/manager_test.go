@@ -47,10 +47,12 @@ func newFixture(t *testing.T, secret map[string]string) *fixture {
 	f.provider = &v1alpha1.Peering{Status: v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{
 		RenewalSecretName: "first", CredentialIssueTime: &metav1.Time{Time: f.now},
 	}}}
+
 	given := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "given"}, Data: map[string][]byte{}}
 	for key, value := range secret {
 		given.Data[key] = []byte(value)
 	}
+
 	f.must(f.local.Tracker().Add(given))
 	f.setData(v1alpha1.RotationConfigMap, nil)
 	f.setData(v1alpha1.InvitationConfigMap, map[string]string{v1alpha1.InvitationIDKey: "inv-1"})
@@ -63,6 +65,7 @@ func newFixture(t *testing.T, secret map[string]string) *fixture {
 			return false, nil, nil
 		})
 	}
+
 	return f
 }
 
@@ -107,6 +110,7 @@ func (f *fixture) respond() {
 		if !ok || f.silent || (name == v1alpha1.RotationConfigMap && !request.Proves(tenant.RenewalSecretName)) {
 			continue
 		}
+
 		response, _ := credentialdelivery.ParseResponse(data)
 		commit := data[credentialdelivery.ConfirmationKey] == credentialdelivery.Confirmation(response.Name)
 		if !slices.Equal(response.PublicKey, request.PublicKey) {
@@ -120,6 +124,7 @@ func (f *fixture) respond() {
 			commit = name == v1alpha1.InvitationConfigMap
 			f.setData(name, data)
 		}
+
 		if commit {
 			tenant.RenewalSecretName = response.Name
 			tenant.CredentialIssueTime = &metav1.Time{Time: f.now}
@@ -166,6 +171,7 @@ func (f *fixture) settle() State {
 			return m.State()
 		}
 	}
+
 	f.Fatal("the handover does not end")
 	return State{}
 }
@@ -269,6 +275,7 @@ func TestManager_ReportsFailingRotation(t *testing.T) {
 			t.Errorf("reason %q, want %q", m.State().RotationReason, want)
 		}
 	}
+
 	f.provider.Status.Tenant.CredentialIssueTime = nil
 	if got := f.settle().RotationReason; got != v1alpha1.ReasonRotationUnsupported {
 		t.Errorf("with an old provider: reason %q", got)
@@ -282,6 +289,7 @@ func TestManager_PicksUpCA(t *testing.T) {
 		f.must(err)
 		return string(pem)
 	}
+
 	old := newCA()
 	next := newCA()
 	f.peering.Spec.API.CABundle = []byte(old)

@@ -21,6 +21,7 @@ func forEachSecret(ctx context.Context, secrets corev1client.SecretInterface, p 
 	if p.Spec.API != nil {
 		given = p.Spec.API.SecretName
 	}
+
 	for _, name := range []string{given, v1alpha1.CredentialSecretPrefix + p.Name} {
 		secret, err := secrets.Get(ctx, name, metav1.GetOptions{})
 		if err == nil {
@@ -30,6 +31,7 @@ func forEachSecret(ctx context.Context, secrets corev1client.SecretInterface, p 
 			return fmt.Errorf("update Secret %s/%s: %w", v1alpha1.SystemNamespace, name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -54,6 +56,7 @@ func replaceOwnerReferences(ctx context.Context, client corev1client.SecretsGett
 		if len(others) == len(secret.OwnerReferences) {
 			return nil
 		}
+
 		patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
 			"resourceVersion": secret.ResourceVersion, "ownerReferences": others,
 			"annotations": map[string]string{v1alpha1.AnnotationPeering: p.Name},

@@ -31,17 +31,20 @@ func (m *Manager) checkInvitation(secrets Secrets, state *State, now time.Time) 
 	if secrets.invitation == "" {
 		return nil
 	}
+
 	inv, err := invitation.Decode([]byte(secrets.invitation))
 	if err != nil {
 		state.Invitation = refused(v1alpha1.InvitationStatus{}, err)
 		return nil
 	}
+
 	status := v1alpha1.InvitationStatus{ID: inv.ID, State: v1alpha1.InvitationOpen, ExpirationTime: &metav1.Time{Time: inv.ExpirationTime}}
 	state.Invitation = &status
 	if secrets.stored.invitationID == inv.ID {
 		status.State = v1alpha1.InvitationRedeemed
 		return nil
 	}
+
 	spec := &m.cfg.Peering.Spec
 	if inv.ProviderID != spec.ClusterID || inv.PeeringName != spec.API.PeeringName {
 		err = fmt.Errorf("the invitation is from Peering %s of cluster %s, but spec names Peering %s of cluster %s",
@@ -53,6 +56,7 @@ func (m *Manager) checkInvitation(secrets Secrets, state *State, now time.Time) 
 		state.Invitation = refused(status, err)
 		return nil
 	}
+
 	state.Network = inv.Network
 	return inv
 }
@@ -72,6 +76,7 @@ func (m *Manager) syncInvitation(ctx context.Context, secrets *Secrets, state *S
 	if inv == nil {
 		return nil
 	}
+
 	err := m.redeem(ctx, inv, secrets)
 	if _, isFinal := errors.AsType[refusal](err); isFinal {
 		state.Invitation = refused(*state.Invitation, err)
@@ -82,6 +87,7 @@ func (m *Manager) syncInvitation(ctx context.Context, secrets *Secrets, state *S
 		state.Invitation.Message = fmt.Sprintf("%.500s", err)
 		return err
 	}
+
 	m.cfg.Log.Info("invitation redeemed", zap.String("peer", m.cfg.Peering.Name))
 	state.Invitation.State = v1alpha1.InvitationRedeemed
 	state.Network = nil
@@ -98,6 +104,7 @@ func (m *Manager) redeem(ctx context.Context, inv *invitation.Invitation, secret
 	case err != nil:
 		return fmt.Errorf("read the invitation at the provider: %w", err)
 	}
+
 	_, requested := cm.Data[credentialdelivery.RequestKey]
 	request, _ := credentialdelivery.ParseRequest(cm.Data)
 	response, responded := credentialdelivery.ParseResponse(cm.Data)
@@ -112,6 +119,7 @@ func (m *Manager) redeem(ctx context.Context, inv *invitation.Invitation, secret
 		if err != nil {
 			return refusal(err.Error())
 		}
+
 		next := secrets.stored
 		next.name = response.Name
 		next.token = token
@@ -123,6 +131,7 @@ func (m *Manager) redeem(ctx context.Context, inv *invitation.Invitation, secret
 	case requested:
 		return errWaiting
 	}
+
 	if len(key) == 0 {
 		next := secrets.stored
 		key = credentialdelivery.NewKey()
@@ -131,6 +140,7 @@ func (m *Manager) redeem(ctx context.Context, inv *invitation.Invitation, secret
 			return err
 		}
 	}
+
 	request = credentialdelivery.Request{PublicKey: key.Public(), ClusterID: m.cfg.ClusterID}
 	if err := patchKey(ctx, client, cm, credentialdelivery.RequestKey, request.Encode()); err != nil {
 		return fmt.Errorf("request a credential from the provider: %w", err)

@@ -38,6 +38,7 @@ func (m *Manager) syncRotation(ctx context.Context, in input, secrets *Secrets, 
 		state.RotationMessage = "the provider is too old to rotate credentials: upgrade Spillway there"
 		return nil
 	}
+
 	err := m.rotate(ctx, in, secrets)
 	if errors.Is(err, errWaiting) && in.denial != "" {
 		err = errors.New(in.denial)
@@ -64,10 +65,12 @@ func (m *Manager) rotate(ctx context.Context, in input, secrets *Secrets) error 
 		}
 		return nil
 	}
+
 	cm, client, accepted, err := m.getRotation(ctx, secrets.Credentials())
 	if err != nil {
 		return err
 	}
+
 	if next.rotationKey == "" || (accepted != next.token && accepted != next.previous) {
 		next.rotationKey = string(credentialdelivery.NewKey())
 		next.name = ""
@@ -79,6 +82,7 @@ func (m *Manager) rotate(ctx context.Context, in input, secrets *Secrets) error 
 			return err
 		}
 	}
+
 	key := credentialdelivery.Key(next.rotationKey)
 	response, _ := credentialdelivery.ParseResponse(cm.Data)
 	switch request := credentialdelivery.RotationRequest(key, next.previous).Encode(); {
@@ -94,6 +98,7 @@ func (m *Manager) rotate(ctx context.Context, in input, secrets *Secrets) error 
 	if err != nil {
 		return fmt.Errorf("exchange the credential with the provider: %w", err)
 	}
+
 	return errWaiting
 }
 
@@ -103,6 +108,7 @@ func (m *Manager) receive(ctx context.Context, response credentialdelivery.Respo
 	if err != nil {
 		return err
 	}
+
 	if next := secrets.stored; next.token != token {
 		next.name = response.Name
 		next.token = token
@@ -110,9 +116,11 @@ func (m *Manager) receive(ctx context.Context, response credentialdelivery.Respo
 			return err
 		}
 	}
+
 	if _, _, err := m.getConfigMap(ctx, v1alpha1.RotationConfigMap, token); err != nil {
 		return fmt.Errorf("try the new credential: %w", err)
 	}
+
 	m.cfg.Link.SetCredentials(secrets.Credentials())
 	return nil
 }

@@ -58,10 +58,12 @@ func Load(ctx context.Context, client corev1client.SecretsGetter, p *v1alpha1.Pe
 	if err != nil {
 		return Secrets{}, err
 	}
+
 	own, err := readSecret(ctx, client, v1alpha1.CredentialSecretPrefix+p.Name)
 	if err != nil {
 		return Secrets{}, err
 	}
+
 	s := Secrets{
 		token:      strings.TrimSpace(string(given[corev1.ServiceAccountTokenKey])),
 		invitation: string(given[v1alpha1.InvitationSecretKey]),
@@ -69,6 +71,7 @@ func Load(ctx context.Context, client corev1client.SecretsGetter, p *v1alpha1.Pe
 	for key, field := range s.stored.fields() {
 		*field = string(own[key])
 	}
+
 	if s.stored.clusterID != p.Spec.ClusterID { // left by an earlier Peering of the same name
 		s.stored = stored{clusterID: p.Spec.ClusterID}
 	}
@@ -93,6 +96,7 @@ func save(ctx context.Context, client corev1client.SecretsGetter, p *v1alpha1.Pe
 	for key, field := range s.fields() {
 		data[key] = []byte(*field)
 	}
+
 	secret := coreac.Secret(v1alpha1.CredentialSecretPrefix+p.Name, v1alpha1.SystemNamespace).WithData(data).
 		WithLabels(map[string]string{"app.kubernetes.io/managed-by": v1alpha1.FieldManager}).
 		WithAnnotations(map[string]string{v1alpha1.AnnotationPeering: p.Name})

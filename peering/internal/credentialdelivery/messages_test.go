@@ -12,10 +12,12 @@ func TestGrant_OnlyTheRequesterDecrypts(t *testing.T) {
 	if !ok {
 		t.Fatal("the request is invalid")
 	}
+
 	granted, err := request.Grant("the-credential", "renewal-token-1", "uid")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	response, ok := ParseResponse(map[string]string{ResponseKey: granted.Encode()})
 	if got, err := response.Decrypt(key); !ok || !response.IsFor(key) || got != "the-credential" || err != nil {
 		t.Errorf("the requester gets %q, %v", got, err)
@@ -30,6 +32,7 @@ func TestRequest_Proves(t *testing.T) {
 	if !request.Proves("current") || request.Proves("other") {
 		t.Error("the proof does not identify the credential")
 	}
+
 	request.PublicKey = NewKey().Public()
 	if request.Proves("current") {
 		t.Error("the proof is valid for another key")

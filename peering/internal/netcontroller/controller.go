@@ -207,6 +207,7 @@ func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, r
 			p = updated
 		}
 	}
+
 	c.aliases[p.Name] = allocated.All
 	applied := network.ParseAliases(p.Spec.Tunnel.Aliases)
 	result.aliases = slices.DeleteFunc(slices.Clone(allocated.All), func(s address.Alias) bool { return !slices.Contains(applied, s) })
@@ -248,6 +249,7 @@ func (c *Controller) announcedNetwork(p *v1alpha1.Peering) (*v1alpha1.ClusterNet
 	if isNetworkPending(p) {
 		return nil, nil
 	}
+
 	if p.Spec.Borrow != nil {
 		remote := c.cfg.RemotePeering(p.Name)
 		if remote != nil && remote.Spec.ClusterID == c.cfg.ClusterID && remote.Status.Tunnel != nil && remote.Status.Tunnel.Local != nil {
@@ -255,9 +257,11 @@ func (c *Controller) announcedNetwork(p *v1alpha1.Peering) (*v1alpha1.ClusterNet
 			return n, network.Check(n)
 		}
 	}
+
 	if p.Spec.Share == nil || p.Spec.IsRevoked() { // the holder of a stolen credential may have written it
 		return nil, nil
 	}
+
 	configMap, ok := c.cfg.Caches.Requests.Get(tenant.Tenant{Peering: p.Name}.Namespace(), v1alpha1.NetworkConfigMap)
 	if !ok || configMap.Labels[v1alpha1.LabelTenant] != p.Spec.ClusterID {
 		return nil, nil
@@ -279,20 +283,24 @@ func (c *Controller) occupiedCIDRs(p *v1alpha1.Peering, result *Result) network.
 		Taken:   network.Prefixes(p.Spec.Tunnel.Remote.TakenRanges),
 		GiveWay: network.YieldsTo(c.cfg.ClusterID, p.Spec.ClusterID), All: c.cfg.Peerings(),
 	}
+
 	for _, other := range o.All {
 		o.Besides = append(o.Besides, aliasCIDRs(c.networkAliasesOf(other))...)
 		if other.Name == p.Name || !network.HasTunnel(&other.Spec) {
 			continue
 		}
+
 		aliases, ok := c.aliases[other.Name]
 		if !ok {
 			aliases = network.ParseAliases(other.Spec.Tunnel.Aliases)
 		}
+
 		for _, alias := range aliases {
 			o.Used = append(o.Used, alias.As)
 		}
 		o.Besides = append(o.Besides, network.OwnAliases(other)...)
 	}
+
 	o.Conflict = network.Conflicts(p, o.All)
 	result.openShortcuts, o.Crowded = o.AcceptShortcuts(p, o.All, result.LocalCIDRs)
 	return o
@@ -304,11 +312,13 @@ func (c *Controller) writeRemote(ctx context.Context, p *v1alpha1.Peering, remot
 	if err != nil {
 		return nil, err
 	}
+
 	updated, err := c.cfg.PeeringClient.Patch(ctx, p.Name, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: fieldManagerNetwork})
 	if err != nil {
 		return nil, fmt.Errorf("patch spec.tunnel.remote of Peering %s: %w", p.Name, err)
 	}
+
 	c.cfg.Log.Info("network of peer changed", zap.String("peer", p.Name), zap.Int("gateways", len(remote.Gateways)),
 		zap.Int("ranges", len(remote.Ranges)))
 	return updated, nil
@@ -341,17 +351,20 @@ func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, resu
 		c.cfg.Log.Warn("failed to publish gateways to agents", zap.Error(err))
 		result.annotateFailed = true
 	}
+
 	var keys network.Keys
 	keys, result.KeysErr = c.discovery.keys.ensure(ctx)
 	if keys.Current == nil {
 		return
 	}
+
 	local := result.Cluster.Local(&p.Spec, result.LocalCIDRs, keys.Current)
 	keys.Announce(local)
 	for _, s := range result.aliases {
 		local.Aliases = append(local.Aliases, v1alpha1.Alias{Range: s.Range.String(), As: s.As.String()})
 		local.SeenRanges = append(local.SeenRanges, s.Range.String())
 	}
+
 	local.TakenRanges = result.takenCIDRs
 	local.TakesOthers = poolHasCapacity(c.cfg.Network.AliasPools)
 	local.Shortcuts = network.ShortcutsToAPI(network.DesiredShortcuts(p, c.cfg.Peerings()))
@@ -361,6 +374,7 @@ func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, resu
 	if status.Tunnel == nil {
 		status.Tunnel = &v1alpha1.TunnelStatus{}
 	}
+
 	c.updateKeyStatus(ctx, p, result, status.Tunnel, local)
 	status.Tunnel.OpenPorts = open
 	status.Tunnel.OpenPods = pods

@@ -70,6 +70,7 @@ func newNetworkDiscovery(cfg *Config) *networkDiscovery {
 			}
 		},
 	})
+
 	d.leases = informer.New(informer.Options[*coordinationv1.Lease]{
 		Name: "gateway leases", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoordinationV1().Leases(ns), nil),
 		Changed: func(before, current *coordinationv1.Lease) {
@@ -124,34 +125,41 @@ func (d *networkDiscovery) clusterInfo() network.ClusterNetworkInfo {
 	d.mu.Lock()
 	found := *d.lastPoll
 	d.mu.Unlock()
+
 	outside, _ := d.cfg.Nodes.Outside() // hasSynced has checked that these are known
 	s := network.ClusterNetworkInfo{
 		Gateways: d.cfg.Network.Gateways, Pods: d.cfg.Network.PodRanges, Services: found.serviceCIDRs, API: found.apiServiceIPs,
 		PodNets: found.podSubnets, Service: map[int]*corev1.Service{}, Holder: map[int]string{}, Port: d.cfg.Network.Port,
 		Reserved: slices.Clone(d.cfg.Network.Reserved), Outside: outside, Places: d.podCIDRs.byNode(), Samples: map[string]netip.Addr{},
 	}
+
 	for node, pod := range found.samples {
 		s.Samples[node] = pod.addr
 	}
+
 	for _, a := range found.apiServerAddrs {
 		s.Reserved = append(s.Reserved, network.Single(a))
 	}
+
 	for _, node := range d.cfg.Caches.Nodes.List() {
 		if _, virtual := node.Labels[v1alpha1.LabelPeer]; !virtual {
 			s.Nodes = append(s.Nodes, node)
 		}
 	}
+
 	slices.SortFunc(s.Nodes, func(a, b *corev1.Node) int { return strings.Compare(a.Name, b.Name) })
 	var samples []sample
 	for _, node := range s.Sampled() {
 		samples = append(samples, found.samples[node.Name])
 	}
+
 	d.sampleWatcher.set(samples)
 	for _, svc := range d.services.List() {
 		if slot, ok := network.SlotOf(svc.Name); ok && svc.DeletionTimestamp == nil {
 			s.Service[slot] = svc
 		}
 	}
+
 	for _, lease := range d.leases.List() {
 		if slot, ok := network.SlotOf(lease.Name); ok {
 			s.Holder[slot] = holderOf(lease)
@@ -160,6 +168,7 @@ func (d *networkDiscovery) clusterInfo() network.ClusterNetworkInfo {
 			s.Routed = routesOf(lease)
 		}
 	}
+
 	return s
 }
 
@@ -183,11 +192,13 @@ func (d *networkDiscovery) pollLoop(ctx context.Context) {
 	case <-ctx.Done():
 	case <-d.cfg.Caches.Nodes.Synced(): // the nodes are needed to tell which pods are local
 	}
+
 	for ctx.Err() == nil {
 		select {
 		case <-d.sampleWatcher.stale: // this poll covers the change
 		default:
 		}
+
 		wait := discoveryInterval
 		if found, err := d.poll(ctx); err != nil {
 			wait = minDiscoveryInterval
@@ -197,6 +208,7 @@ func (d *networkDiscovery) pollLoop(ctx context.Context) {
 		} else if d.record(found) {
 			d.cfg.OnChange()
 		}
+
 		minDelay := time.After(minDiscoveryInterval)
 		select {
 		case <-ctx.Done():
@@ -224,6 +236,7 @@ func (d *networkDiscovery) record(found *pollResult) (changed bool) {
 func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
+
 	found := &pollResult{serviceCIDRs: d.cfg.Network.ServiceRanges}
 	api, err := d.cfg.Client.CoreV1().Services(metav1.NamespaceDefault).Get(ctx, "kubernetes", metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -238,16 +251,19 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 	if found.dns, err = d.listNameservers(ctx); err != nil {
 		return nil, err
 	}
+
 	if found.serviceCIDRs == nil {
 		found.serviceCIDRs, err = d.listServiceCIDRs(ctx, found.apiServiceIPs)
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	pods, err := d.listFirstPods(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, pod := range pods {
 		node, known := d.cfg.Caches.Nodes.Get("", pod.Spec.NodeName)
 		if known && node.Labels[v1alpha1.LabelPeer] == "" && !pod.Spec.HostNetwork {
@@ -256,6 +272,7 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 				network.EnclosingCIDRs(network.PodAddrs(&pod), network.NodeBits4, network.NodeBits6)...)
 		}
 	}
+
 	found.podSubnets = address.Merge(found.podSubnets)
 	found.samples = samplePods(pods)
 	return found, nil
@@ -301,12 +318,14 @@ func (d *networkDiscovery) listAPIServerAddrs(ctx context.Context) ([]netip.Addr
 	if err != nil {
 		return nil, err
 	}
+
 	var out []netip.Addr
 	for _, slice := range list.Items {
 		for _, e := range slice.Endpoints {
 			out = append(out, network.Addrs(e.Addresses)...)
 		}
 	}
+
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out), nil
 }

@@ -44,6 +44,7 @@ func TestController_TenantDNS(t *testing.T) {
 			if row.nameserver != "" {
 				cfg.Network.DNS.Upstream = []netip.AddrPort{netip.MustParseAddrPort(row.nameserver)}
 			}
+
 			d := &networkDiscovery{cfg: &cfg}
 			c := &Controller{cfg: cfg, discovery: d}
 			before := &v1alpha1.Peering{
@@ -51,13 +52,16 @@ func TestController_TenantDNS(t *testing.T) {
 				Status: v1alpha1.PeeringStatus{Tenant: &v1alpha1.Tenant{DNS: tenantDNS()}, Tunnel: &v1alpha1.TunnelStatus{
 					Local: &v1alpha1.ClusterNetwork{Ranges: []v1alpha1.NetworkRange{{CIDR: "10.42.0.0/16", Kind: v1alpha1.RangePods}}}}},
 			}
+
 			if got := c.TenantDNS(before, &before.Status); got == nil {
 				t.Error("the settings were dropped before the first poll")
 			}
+
 			found, err := d.listNameservers(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			d.record(&pollResult{dns: found})
 			if diff := cmp.Diff(row.want, c.TenantDNS(before, &before.Status)); diff != "" {
 				t.Errorf("settings (-want +got):\n%s", diff)

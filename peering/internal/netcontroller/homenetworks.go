@@ -56,6 +56,7 @@ func (c *Controller) answerNetworks(p *v1alpha1.Peering, result *Result, status 
 	if len(remote.Networks) == 0 {
 		return
 	}
+
 	used := slices.Concat(result.LocalCIDRs.All(), result.Cluster.Reserved, result.Cluster.Routed, aliasCIDRs(result.aliases))
 	for _, other := range c.cfg.Peerings() {
 		if network.HasTunnel(&other.Spec) {
@@ -66,6 +67,7 @@ func (c *Controller) answerNetworks(p *v1alpha1.Peering, result *Result, status 
 			}
 		}
 	}
+
 	own := result.Cluster.PodAndServiceCIDRs(result.LocalCIDRs)
 	// The agents exempt the addresses of all nodes from a tenant's networks. The answer therefore lists a node's address
 	// only if the tenant has declared exactly that host.
@@ -76,6 +78,7 @@ func (c *Controller) answerNetworks(p *v1alpha1.Peering, result *Result, status 
 			}
 		}
 	}
+
 	local.NetworkAliases = network.NetworkAliases(p, own, used, c.cfg.Network.AliasPools)
 	c.networks[p.Name] = network.ParseNetworkAliases(local.NetworkAliases)
 }

@@ -39,6 +39,7 @@ func newKeyManager(cfg *Config) *keyManager {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", name).String()
 		}
 	}
+
 	k := &keyManager{cfg: cfg, secrets: map[string]*informer.Cache[*corev1.Secret]{}}
 	for _, name := range []string{v1alpha1.TunnelSecret, v1alpha1.GatewaySecret} {
 		k.secrets[name] = informer.New(informer.Options[*corev1.Secret]{
@@ -47,6 +48,7 @@ func newKeyManager(cfg *Config) *keyManager {
 			Changed:   func(_, _ *corev1.Secret) { cfg.OnChange() },
 		})
 	}
+
 	k.namespace = informer.New(informer.Options[*corev1.Namespace]{
 		Name:      "namespace of the agents",
 		ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoreV1().Namespaces(), byName(v1alpha1.AgentNamespace)),
@@ -85,6 +87,7 @@ func (k *keyManager) cached() (secrets map[string]*corev1.Secret, have network.S
 		}
 		versions += "/"
 	}
+
 	return secrets, have, versions
 }
 
@@ -95,10 +98,12 @@ func (k *keyManager) ensure(ctx context.Context) (network.Keys, error) {
 	if versions == k.versions && k.public.Current != nil {
 		return k.public, nil
 	}
+
 	missing, public, err := network.CompleteKeys(have)
 	if err != nil {
 		return network.Keys{}, err
 	}
+
 	for name, keys := range missing {
 		if secret := secrets[name]; secret != nil {
 			_, err = k.patchSecret(ctx, secret, keys, map[string]string{})
@@ -109,9 +114,11 @@ func (k *keyManager) ensure(ctx context.Context) (network.Keys, error) {
 			return network.Keys{}, err
 		}
 	}
+
 	if len(missing) > 0 {
 		return network.Keys{}, nil
 	}
+
 	k.versions = versions
 	k.slotSecret = secrets[have.SlotSecretName()]
 	k.public = network.Keys{Current: public, Next: have.NextPublic(), Version: keyVersion(k.slotSecret)}
@@ -133,6 +140,7 @@ func (k *keyManager) createSecret(ctx context.Context, name string, keys map[str
 	if request, _ := k.request(); request != "" {
 		annotations[v1alpha1.AnnotationRotatedKeys] = request
 	}
+
 	_, err := k.cfg.Client.CoreV1().Secrets(v1alpha1.SystemNamespace).Create(ctx, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: v1alpha1.SystemNamespace, Annotations: annotations}, Data: keys,
 	}, metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
@@ -153,6 +161,7 @@ func (k *keyManager) patchSecret(ctx context.Context, secret *corev1.Secret, dat
 	if err != nil {
 		return false, err
 	}
+
 	_, err = k.cfg.Client.CoreV1().Secrets(secret.Namespace).Patch(ctx, secret.Name, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	if err != nil && !apierrors.IsConflict(err) {
@@ -168,24 +177,29 @@ func (k *keyManager) publishGateways(ctx context.Context, gateways []*corev1.Nod
 	if !ok {
 		return nil // no agents are installed
 	}
+
 	_, have, _ := k.cached()
 	change := gatewayAnnotationPatch(namespace.Annotations, gateways, have.SlotSecretName())
 	if len(change) == 0 {
 		return nil
 	}
+
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": change}})
 	if err != nil {
 		return err
 	}
+
 	patchKey := namespace.ResourceVersion + string(patch)
 	if patchKey == k.lastPatch {
 		return nil // the cache has not observed the patch yet
 	}
+
 	_, err = k.cfg.Client.CoreV1().Namespaces().Patch(ctx, v1alpha1.AgentNamespace, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	if err != nil {
 		return fmt.Errorf("annotate Namespace %s with the gateway nodes: %w", v1alpha1.AgentNamespace, err)
 	}
+
 	k.lastPatch = patchKey
 	return nil
 }
@@ -197,10 +211,12 @@ func gatewayAnnotationPatch(annotations map[string]string, gateways []*corev1.No
 	for _, n := range gateways {
 		names = append(names, n.Name)
 	}
+
 	change := map[string]any{}
 	if value, ok := annotations[v1alpha1.AnnotationGateways]; !ok || value != strings.Join(names, ",") {
 		change[v1alpha1.AnnotationGateways] = strings.Join(names, ",")
 	}
+
 	value, ok := annotations[v1alpha1.AnnotationKeyReaders]
 	switch readableByAll := secret == v1alpha1.TunnelSecret; {
 	case readableByAll && value != v1alpha1.KeyReadersNodes:

@@ -93,13 +93,16 @@ func (p *podCIDRTracker) run(ctx context.Context) {
 		return
 	case <-p.needed:
 	}
+
 	objects, err := podnet.NewObjects(p.cfg.REST, p.finder)
 	if err != nil {
 		p.cfg.Log.Error("failed to watch the CNI's IPAM objects", zap.Error(err))
 		return
 	}
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { objects.Run(ctx) })
 	wg.Go(func() { p.cfg.Caches.RunPods(ctx) })
 	for _, synced := range []<-chan struct{}{objects.Synced(), p.cfg.Caches.Pods.Synced()} {
@@ -109,6 +112,7 @@ func (p *podCIDRTracker) run(ctx context.Context) {
 		case <-synced:
 		}
 	}
+
 	for first := true; ; first = false {
 		current := p.finder.Network()
 		wait := publishInterval
@@ -122,12 +126,14 @@ func (p *podCIDRTracker) run(ctx context.Context) {
 				zap.String("source", string(current.Source)), zap.Int("nodes", len(current.Nodes)))
 			close(p.ready) // the ConfigMap is written before the status points gateways to it
 		}
+
 		p.cfg.OnChange()
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(wait):
 		}
+
 		select {
 		case <-ctx.Done():
 			return

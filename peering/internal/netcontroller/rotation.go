@@ -29,10 +29,12 @@ func (k *keyManager) rotate(ctx context.Context, slots int) (network.Rotation, e
 	if step == network.RotationNone {
 		return r, nil
 	}
+
 	annotations := map[string]string{}
 	if step == network.RotationSwitch {
 		annotations[v1alpha1.AnnotationRotatedKeys] = r.Request
 	}
+
 	data := network.Secrets{k.slotSecret.Name: k.slotSecret.Data}.RotationData(step)
 	patched, err := k.patchSecret(ctx, k.slotSecret, data, annotations)
 	if patched {
@@ -51,6 +53,7 @@ func (c *Controller) updateKeyStatus(ctx context.Context, p *v1alpha1.Peering, r
 			status.RemoteKeys = &v1alpha1.RemoteKeys{KeyVersion: announced.KeyVersion, Gateways: slices.Clone(announced.Gateways)}
 		}
 	}
+
 	updated := *p
 	updated.Status.Tunnel = status
 	local.SeenKeys = network.PublicKeys(network.RemoteGateways(&updated))
@@ -58,6 +61,7 @@ func (c *Controller) updateKeyStatus(ctx context.Context, p *v1alpha1.Peering, r
 	if err != nil {
 		c.cfg.Log.Warn("failed to rotate the tunnel keys", zap.Error(err))
 	}
+
 	status.KeyRotation = rotation.Status(&updated)
 	result.rotating = rotation.InProgress() || err != nil
 }

@@ -41,6 +41,7 @@ func samplePods(pods []corev1.Pod) map[string]sample {
 		}
 		return 1
 	}
+
 	best := map[string]*corev1.Pod{}
 	out := map[string]sample{}
 	for i := range pods {
@@ -49,6 +50,7 @@ func samplePods(pods []corev1.Pod) map[string]sample {
 		if !ok {
 			continue
 		}
+
 		other := best[pod.Spec.NodeName]
 		if other == nil || cmp.Or(rank(pod)-rank(other), pod.CreationTimestamp.Compare(other.CreationTimestamp.Time),
 			strings.Compare(string(pod.UID), string(other.UID))) < 0 {
@@ -56,6 +58,7 @@ func samplePods(pods []corev1.Pod) map[string]sample {
 			out[pod.Spec.NodeName] = s
 		}
 	}
+
 	return out
 }
 
@@ -86,6 +89,7 @@ func (w *sampleWatcher) set(samples []sample) {
 func (w *sampleWatcher) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	watched := map[sample]context.CancelFunc{}
 	for {
 		select {
@@ -93,15 +97,18 @@ func (w *sampleWatcher) run(ctx context.Context) {
 			return
 		case <-w.updated:
 		}
+
 		w.mu.Lock()
 		samples := w.samples
 		w.mu.Unlock()
+
 		for s, stop := range watched {
 			if !slices.Contains(samples, s) {
 				stop()
 				delete(watched, s)
 			}
 		}
+
 		for _, s := range samples {
 			if watched[s] == nil {
 				ctx, stop := context.WithCancel(ctx)
@@ -122,8 +129,10 @@ func (w *sampleWatcher) watchPod(ctx context.Context, want sample) {
 		}),
 		Changed: func(_, _ *corev1.Pod) { loop.Trigger(changed) },
 	})
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	wg.Go(func() { pods.Run(ctx) })
 	for trigger := pods.Synced(); ; trigger = changed {
 		select {
@@ -131,6 +140,7 @@ func (w *sampleWatcher) watchPod(ctx context.Context, want sample) {
 			return
 		case <-trigger:
 		}
+
 		var got sample
 		if pod, ok := pods.Get(want.namespace, want.name); ok {
 			got, _ = sampleOf(pod)

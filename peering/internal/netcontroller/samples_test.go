@@ -35,6 +35,7 @@ func clientWithPods(nodes int) *fake.Clientset {
 			Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP,
 				Address: fmt.Sprintf("192.0.2.%d", n+1)}},
 				Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}}})
+
 		for i, age := range []string{"old", "young"} {
 			objects = append(objects,
 				&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprint(n, "-", age),
@@ -43,6 +44,7 @@ func clientWithPods(nodes int) *fake.Clientset {
 					Status: corev1.PodStatus{Phase: corev1.PodRunning, PodIPs: []corev1.PodIP{{IP: fmt.Sprintf("10.1.%d.%d", n, i+1)}}}})
 		}
 	}
+
 	return informertest.NewClientset(objects...)
 }
 
@@ -97,10 +99,12 @@ func TestSamples_ReplacedWhenStale(t *testing.T) {
 					d.clusterInfo()
 					synctest.Wait()
 				}
+
 				pod, err := pods.Get(t.Context(), "0-old", metav1.GetOptions{})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				if row.change == nil {
 					err = pods.Delete(t.Context(), pod.Name, metav1.DeleteOptions{})
 				} else {
@@ -110,14 +114,17 @@ func TestSamples_ReplacedWhenStale(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				<-time.After(time.Second)
 				if got := d.clusterInfo().Samples["0"].String(); got != "10.1.0.1" {
 					t.Errorf("sample is %s before minDiscoveryInterval has passed", got)
 				}
+
 				<-time.After(minDiscoveryInterval)
 				if got := d.clusterInfo().Samples["0"].String(); got != row.want {
 					t.Errorf("sample is %s, want %s", got, row.want)
 				}
+
 				<-time.After(discoveryInterval / 2)
 				if got, _ := podRequests(client); got != row.reads {
 					t.Errorf("the pods were read %d times, want %d", got, row.reads)

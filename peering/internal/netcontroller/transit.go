@@ -105,6 +105,7 @@ func podAliases(p *v1alpha1.Peering) []network.TransitCIDR {
 	if p.Spec.Tunnel.Remote == nil {
 		return nil
 	}
+
 	aliases := network.PeerAliases(&p.Spec)
 	for _, kind := range []v1alpha1.RangeKind{v1alpha1.RangePods, v1alpha1.RangeNodes} {
 		var out []network.TransitCIDR
@@ -115,10 +116,12 @@ func podAliases(p *v1alpha1.Peering) []network.TransitCIDR {
 					StandsFor: network.CIDRDigest(p.Spec.ClusterID, aliases[i].Range)})
 			}
 		}
+
 		if len(out) > 0 {
 			return out
 		}
 	}
+
 	return nil
 }
 

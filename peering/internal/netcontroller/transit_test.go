@@ -22,12 +22,14 @@ func TestTransitCIDRs(t *testing.T) {
 				}},
 			},
 		}}
+
 		p.Status.Tunnel = &v1alpha1.TunnelStatus{Paths: []v1alpha1.TunnelPath{{LeadsOn: true}, {Slot: 1, LeadsOn: true}}}
 		if edit != nil {
 			edit(p)
 		}
 		return p
 	}
+
 	noTransit := func(p *v1alpha1.Peering) { p.Status.Tunnel.Paths[1].LeadsOn = false }
 	exports := func(p *v1alpha1.Peering) { p.Spec.Services = &v1alpha1.ServiceExchange{} }
 	lends := func(p *v1alpha1.Peering) { p.Spec.Borrow = nil }
@@ -81,6 +83,7 @@ func TestTransitCIDRs(t *testing.T) {
 			for _, text := range row.want {
 				want = append(want, netip.MustParsePrefix(text))
 			}
+
 			var got []netip.Prefix
 			hairpin := hostsEndpoints(row.west, endpoints[name])
 			for _, r := range transitCIDRs(row.west, []*v1alpha1.Peering{row.west, row.far},
@@ -90,6 +93,7 @@ func TestTransitCIDRs(t *testing.T) {
 					t.Errorf("%s has no StandsFor", r)
 				}
 			}
+
 			if !slices.Equal(got, want) {
 				t.Errorf("%v, want %v", got, want)
 			}

@@ -54,12 +54,14 @@ func newREST(config *rest.Config) (rest.Interface, *runtime.Scheme, error) {
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		return nil, nil, err
 	}
+
 	config = rest.CopyConfig(config)
 	config.GroupVersion = &v1alpha1.GroupVersion
 	config.APIPath = "/apis"
 	config.ContentType = runtime.ContentTypeJSON // custom resources have no protobuf form
 	config.AcceptContentTypes = runtime.ContentTypeJSON
 	config.NegotiatedSerializer = lenientCodec{serializer.NewCodecFactory(scheme).WithoutConversion(), scheme}
+
 	restClient, err := rest.RESTClientFor(config)
 	if err != nil {
 		return nil, nil, fmt.Errorf("create client for %s: %w", config.Host, err)

@@ -20,14 +20,17 @@ func TestNetworkPatch_ClearsOmittedFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var patch struct {
 		Spec struct {
 			Tunnel struct{ Remote map[string]any }
 		}
 	}
+
 	if err := json.Unmarshal(data, &patch); err != nil {
 		t.Fatal(err)
 	}
+
 	for f := range reflect.TypeFor[v1alpha1.ClusterNetwork]().Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if value, found := patch.Spec.Tunnel.Remote[name]; !found || value != nil {
@@ -61,6 +64,7 @@ func TestClusterID(t *testing.T) {
 					body = `{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"kube-system","uid":"uid"}}`
 					found = true
 				}
+
 				w.Header().Set("Content-Type", "application/json")
 				switch {
 				case !found:
@@ -71,6 +75,7 @@ func TestClusterID(t *testing.T) {
 				_, _ = w.Write([]byte(body))
 			}))
 			defer server.Close()
+
 			kube, err := kubernetes.NewForConfig(&rest.Config{Host: server.URL})
 			if err != nil {
 				t.Fatal(err)

@@ -62,10 +62,12 @@ func propertyID(ctx context.Context, client kubernetes.Interface) (string, error
 		}
 		return json.Unmarshal(data, into)
 	}
+
 	var group metav1.APIGroup
 	if err := read("/apis/"+propertyGroup, &group); err != nil || group.PreferredVersion.GroupVersion == "" {
 		return "", err
 	}
+
 	var property struct{ Spec struct{ Value string } }
 	err := read("/apis/"+group.PreferredVersion.GroupVersion+"/clusterproperties/"+clusterIDProperty, &property)
 	return property.Spec.Value, err

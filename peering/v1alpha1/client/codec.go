@@ -36,10 +36,12 @@ func (d lenientDecoder) Decode(data []byte, defaults *schema.GroupVersionKind, i
 	if err == nil || kind == nil || kind.GroupVersion() != v1alpha1.GroupVersion {
 		return object, kind, err
 	}
+
 	prototype, schemeErr := d.scheme.New(*kind)
 	if schemeErr != nil {
 		return object, kind, err
 	}
+
 	pruned, pruneErr := pruneUnreadable(data, reflect.TypeOf(prototype).Elem())
 	if pruneErr != nil {
 		return object, kind, err
@@ -59,12 +61,14 @@ func pruneUnreadable(data []byte, t reflect.Type) ([]byte, error) {
 	if err := jsonDecoder.Decode(&root); err != nil {
 		return nil, err
 	}
+
 	objects := []any{root}
 	itemType := t
 	if items, isList := t.FieldByName("Items"); isList {
 		objects, _ = root["items"].([]any)
 		itemType = items.Type.Elem()
 	}
+
 	for _, object := range objects {
 		if err := pruneObject(object, itemType); err != nil {
 			return nil, err
@@ -79,24 +83,29 @@ func pruneObject(object any, t reflect.Type) error {
 	if !ok {
 		return fmt.Errorf("%T is not an object", object)
 	}
+
 	dropped := droppedFields{}
 	dropped.pruneStruct(fields, t, "")
 	if len(dropped) == 0 {
 		return nil
 	}
+
 	metadata, ok := fields["metadata"].(map[string]any)
 	if !ok {
 		return fmt.Errorf("object has no metadata")
 	}
+
 	var marker metav1.ObjectMeta
 	if err := v1alpha1.SetUnreadable(&marker, dropped); err != nil {
 		return err
 	}
+
 	annotations, ok := metadata["annotations"].(map[string]any)
 	if !ok {
 		annotations = map[string]any{}
 		metadata["annotations"] = annotations
 	}
+
 	for key, value := range marker.Annotations {
 		annotations[key] = value
 	}

@@ -26,6 +26,7 @@ func decode(t *testing.T, text string, into runtime.Object) runtime.Object {
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
+
 	c := lenientCodec{serializer.NewCodecFactory(scheme).WithoutConversion(), scheme}
 	info, _ := runtime.SerializerInfoForMediaType(c.SupportedMediaTypes(), runtime.ContentTypeJSON)
 	object, _, err := c.DecoderToVersion(info.Serializer, nil).Decode([]byte(text), nil, into)
@@ -42,6 +43,7 @@ func TestCodec_List(t *testing.T) {
 	if len(list.Items) != 3 || list.ResourceVersion != "7" {
 		t.Fatalf("got %d objects at resourceVersion %s, want 3 at 7", len(list.Items), list.ResourceVersion)
 	}
+
 	for i, want := range []string{"", `spec.burst.comeHome.stabilization: "1d" is not a duration such as 30s, 10m or 1h30m`, ""} {
 		p := &list.Items[i]
 		if diff := cmp.Diff(want, v1alpha1.Unreadable(p, "")); diff != "" {
@@ -51,6 +53,7 @@ func TestCodec_List(t *testing.T) {
 			t.Errorf("%s: %+v", p.Name, p.Spec.Burst)
 		}
 	}
+
 	if list.Items[1].Annotations["a"] != "b" {
 		t.Errorf("existing annotations were lost: %v", list.Items[1].Annotations)
 	}

@@ -44,9 +44,11 @@ func (d droppedFields) prune(value any, t reflect.Type, path string) (any, bool)
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
+
 	if reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]()) {
 		return d.pruneScalar(value, t, path)
 	}
+
 	switch value := value.(type) {
 	case map[string]any:
 		switch t.Kind() {
@@ -70,6 +72,7 @@ func (d droppedFields) prune(value any, t reflect.Type, path string) (any, bool)
 			return pruned, true
 		}
 	}
+
 	return d.pruneScalar(value, t, path)
 }
 
@@ -86,6 +89,7 @@ func (d droppedFields) pruneScalar(value any, t reflect.Type, path string) (any,
 	if len(text) > maxValueBytes {
 		text = append(text[:maxValueBytes:maxValueBytes], "…"...)
 	}
+
 	d[path] = strings.ToValidUTF8(string(text), "") + " " + invalidValueMessage(t)
 	if t == reflect.TypeFor[resource.Quantity]() {
 		return "0", true
@@ -101,6 +105,7 @@ func invalidValueMessage(t reflect.Type) string {
 	case reflect.TypeFor[resource.Quantity]():
 		return "is not a quantity such as 500m, 4 or 8Gi"
 	}
+
 	switch t.Kind() {
 	case reflect.String:
 		return "is not a string: put it in quotes"
@@ -109,5 +114,6 @@ func invalidValueMessage(t reflect.Type) string {
 	case reflect.Int32, reflect.Int64:
 		return "is not an integer"
 	}
+
 	return "is not valid for this field: see kubectl explain"
 }

@@ -30,6 +30,7 @@ func NewMigrations(config *rest.Config) (func(namespace string) Migrations, erro
 	if err != nil {
 		return nil, err
 	}
+
 	codec := runtime.NewParameterCodec(scheme)
 	return func(namespace string) Migrations {
 		return gentype.NewClientWithList[*v1alpha1.Migration, *v1alpha1.MigrationList](

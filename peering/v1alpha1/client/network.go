@@ -17,20 +17,24 @@ func NetworkPatch(p *v1alpha1.Peering, network *v1alpha1.ClusterNetwork, accepte
 		if err != nil {
 			return nil, err
 		}
+
 		// Set omitted fields to null, or the merge patch would keep their old values.
 		remote := map[string]any{}
 		for field := range reflect.TypeFor[v1alpha1.ClusterNetwork]().Fields() {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			remote[name] = nil
 		}
+
 		if err := json.Unmarshal(data, &remote); err != nil {
 			return nil, err
 		}
 		tunnel["remote"] = remote
 	}
+
 	if accepted != nil {
 		tunnel["acceptedRanges"] = accepted
 	}
+
 	return json.Marshal(map[string]any{
 		"metadata": map[string]any{"resourceVersion": p.ResourceVersion}, "spec": map[string]any{"tunnel": tunnel},
 	})

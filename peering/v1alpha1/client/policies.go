@@ -31,6 +31,7 @@ func NewPolicies(config *rest.Config) (func(namespace string) Policies, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	codec := runtime.NewParameterCodec(scheme)
 	return func(namespace string) Policies {
 		return gentype.NewClientWithList[*v1alpha1.OffloadPolicy, *v1alpha1.OffloadPolicyList](

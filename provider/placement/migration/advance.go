@@ -110,6 +110,7 @@ func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.Migratio
 	if a.restore() {
 		return a.status, nil // the view lacks the restored workloads
 	}
+
 	a.adoptSources()
 	if !isFinal(a.status.Phase) {
 		a.updateCounts()
@@ -120,6 +121,7 @@ func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.Migratio
 		a.countTransferProgress()
 		a.abandonObsoleteTransfers()
 	}
+
 	a.status.Unpeered = view.Unpeered
 	a.transition()
 	a.mirrorTransfers()
@@ -130,6 +132,7 @@ func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.Migratio
 	if phase := a.status.Phase; phase == v1alpha1.MigrationRefused || phase == v1alpha1.MigrationRolledBack {
 		a.setCondition(v1alpha1.ConditionStalled, metav1.ConditionTrue, string(phase), a.status.Message)
 	}
+
 	a.status.ObservedGeneration = m.Generation
 	return a.status, a.desiredPlacements()
 }
@@ -281,6 +284,7 @@ func (a *stateMachine) completeStep() {
 	if why == "" {
 		why = fmt.Sprintf("its pods were Ready for %s", Soak(a.spec))
 	}
+
 	message := fmt.Sprintf("%s: %s", a.stepLabel(), why)
 	for i, share := range Steps(a.spec) { // the steps may have been edited
 		if share > a.status.Share {
@@ -289,6 +293,7 @@ func (a *stateMachine) completeStep() {
 			return
 		}
 	}
+
 	a.setCondition(v1alpha1.ConditionGateHolds, metav1.ConditionTrue, reasonHolds, message)
 	a.finish(v1alpha1.MigrationCompleted, reasonCompleted, a.completedMessage())
 }
@@ -356,12 +361,14 @@ func (a *stateMachine) syncRollback() {
 		a.reportRollingBack()
 		return
 	}
+
 	why := "a rollback was requested"
 	reason := reasonRolledBack
 	if c := meta.FindStatusCondition(a.status.Conditions, v1alpha1.ConditionCompleted); c != nil && c.Status == metav1.ConditionFalse {
 		why = c.Message
 		reason = c.Reason
 	}
+
 	a.finish(v1alpha1.MigrationRolledBack, reason, why)
 	a.setText(prefixed("rolled back", why))
 	a.setCondition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, reasonRolledBack, a.status.Message)
@@ -373,6 +380,7 @@ func (a *stateMachine) finish(phase v1alpha1.MigrationPhase, reason, why string)
 	if phase == v1alpha1.MigrationCompleted {
 		completed = metav1.ConditionTrue
 	}
+
 	a.status.ReadyTime = nil
 	a.status.CompletionTime = a.timestamp()
 	a.setCondition(v1alpha1.ConditionCompleted, completed, reason, why)
@@ -407,6 +415,7 @@ func (a *stateMachine) reportRollingBack() {
 	if WaitsForRule(a.m) {
 		a.status.StepTime = a.timestamp() // admission has to see the change of the rule first
 	}
+
 	back := int32(0)
 	all := int32(0)
 	for _, mw := range a.status.Workloads {
@@ -416,6 +425,7 @@ func (a *stateMachine) reportRollingBack() {
 			all = all + w.Replicas
 		}
 	}
+
 	a.setProgress(v1alpha1.MigrationRollingBack, reasonRollingBack,
 		prefixed("rolling back", fmt.Sprintf("%d of %d pods are Ready at their source%s%s", back, all,
 			a.blockedSuffix(), a.rolloutSuffix())))

@@ -36,6 +36,7 @@ func newFixture(replicas int, steps ...int32) *fixture {
 		w:    placement.Workload{Namespace: "shop", Kind: "Deployment", Name: "web", Replicas: int32(replicas)},
 		view: View{Verdict: &Verdict{To: "west", Workloads: []Plan{{WorkloadName: name, Replicas: int32(replicas)}}}},
 	}
+
 	for range replicas {
 		x.w.Members = append(x.w.Members, placement.Member{Pod: podAt("web", "")})
 	}
@@ -51,12 +52,14 @@ func (x *fixture) tick() {
 	status, placements := Advance(x.m, view, x.now)
 	x.m.Status = status
 	x.view.Restarted = false
+
 	s := fmt.Sprintf("%s %d%% %s", status.Phase, status.Share, status.Moved)
 	if status.Phase != before.Phase ||
 		status.Share != before.Share {
 		x.trace = append(x.trace, s)
 		placements = nil // the status is written first
 	}
+
 	for _, desired := range placements {
 		x.applyPlacement(desired.Wish)
 	}
@@ -70,6 +73,7 @@ func (x *fixture) applyPlacement(desired placement.DesiredPlacement) {
 			atDestination++
 		}
 	}
+
 	for i := range x.w.Members {
 		if m := &x.w.Members[i]; m.Place != desired.To && atDestination < desired.Count && desired.AtOnce > 0 {
 			m.Pod = podAt("web", desired.To)
@@ -128,6 +132,7 @@ func TestAdvance_WholeMigration(t *testing.T) {
 	if have := x.condition(v1alpha1.ConditionCompleted); have != "True Completed: the selected workloads have moved to west" {
 		t.Error(have)
 	}
+
 	before := x.m.Status
 	x.tick()
 	if diff := cmp.Diff(before, x.m.Status); diff != "" {
@@ -143,6 +148,7 @@ func TestAdvance_FailingGateRollsBack(t *testing.T) {
 	if took := x.until(t, v1alpha1.MigrationRolledBack); took > 20*time.Second {
 		t.Errorf("took %s", took)
 	}
+
 	x.expect(t, 10, "Moving 50% 0/10", "Gating 50% 5/10", "RollingBack 0% 5/10", "RolledBack 0% 0/10")
 	for kind, want := range map[string]string{
 		v1alpha1.ConditionCompleted:   "False GateFailed: step 1 of 2 (50%): 3.1% of 100 requests failed; the limit is 1%",
@@ -164,6 +170,7 @@ func TestAdvance_DetailOmitsPhaseAndStep(t *testing.T) {
 			t.Errorf("%s: message %q, detail %q; want them to differ by the prefix %q", phase, s.Message, s.Detail, messagePrefix)
 		}
 	}
+
 	const step = "step 1 of 2 (50%): "
 	x.m.Spec.OnFailure = v1alpha1.FailurePause
 	x.gate = GateView{State: GateFails, Why: "too many errors"}
@@ -174,6 +181,7 @@ func TestAdvance_DetailOmitsPhaseAndStep(t *testing.T) {
 	x.m.Generation = 2
 	x.tick()
 	expect(v1alpha1.MigrationPaused, "paused: "+step)
+
 	x.m.Spec.Rollback = true
 	x.m.Generation = 3
 	expect(v1alpha1.MigrationRollingBack, "rolling back: ")
@@ -186,9 +194,11 @@ func TestAdvance_PauseAndResume(t *testing.T) {
 	x.m.Spec.Paused = true
 	x.m.Generation = 2
 	x.until(t, v1alpha1.MigrationPaused)
+
 	for range 1000 {
 		x.tick()
 	}
+
 	x.m.Spec.Paused = false
 	x.m.Generation = 3
 	x.until(t, v1alpha1.MigrationCompleted)
@@ -210,6 +220,7 @@ func TestAdvance_StepTimeout(t *testing.T) {
 			x.m.Spec.OnFailure = row.action
 			x.m.Spec.StepTimeout = &metav1.Duration{Duration: time.Minute}
 			x.stuck = true
+
 			took := x.until(t, row.want)
 			if took < time.Minute || took > 80*time.Second {
 				t.Errorf("took %s", took)
@@ -228,12 +239,15 @@ func TestAdvance_PausedItself(t *testing.T) {
 	x.m.Spec.OnFailure = v1alpha1.FailurePause
 	x.gate = GateView{State: GateFails, Why: "no"}
 	x.until(t, v1alpha1.MigrationPaused)
+
 	for range 100 {
 		x.tick()
 	}
+
 	if x.m.Status.Phase != v1alpha1.MigrationPaused {
 		t.Fatalf("is %s", x.m.Status.Phase)
 	}
+
 	// paused and resumed between two ticks
 	x.gate = GateView{State: GateHolds}
 	x.m.Generation = x.m.Generation + 2
@@ -282,14 +296,17 @@ func TestAdvance_SoakRestarts(t *testing.T) {
 	for range 5 {
 		x.tick()
 	}
+
 	conditions := x.w.Members[0].Status.Conditions
 	x.w.Members[0].Status.Conditions = nil
 	x.tick()
 	x.w.Members[0].Status.Conditions = conditions
 	x.tick()
+
 	for range 5 {
 		x.tick()
 	}
+
 	x.view.Restarted = true
 	if took := x.until(t, v1alpha1.MigrationCompleted); took < 11*time.Second || took > 13*time.Second {
 		t.Errorf("completed after %s", took)
@@ -304,11 +321,13 @@ func TestAdvance_UnschedulableAtHome(t *testing.T) {
 		pod.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse,
 			Reason: corev1.PodReasonUnschedulable}}
 	}
+
 	x.until(t, v1alpha1.MigrationGating)
 	x.w.Members[1].Status.Conditions = nil
 	for range 30 {
 		x.tick()
 	}
+
 	if x.m.Status.Phase != v1alpha1.MigrationMoving || x.m.Status.Step != 1 {
 		t.Errorf("is %s in step %d", x.m.Status.Phase, x.m.Status.Step)
 	}
@@ -355,6 +374,7 @@ func TestAssign_DividesByShare(t *testing.T) {
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
 		return placement.Member{Pod: pod}
 	}
+
 	for name, row := range map[string]struct {
 		share int32
 		want  string
@@ -370,10 +390,12 @@ func TestAssign_DividesByShare(t *testing.T) {
 			x.m.Status = v1alpha1.MigrationStatus{Share: row.share, To: "west",
 				Workloads: []v1alpha1.MigratedWorkload{{WorkloadName: x.m.Spec.Workloads.Names[0]}}}
 			x.w.Members = []placement.Member{{Pod: podAt("web", "west"), Place: "west"}, gated("b"), gated("a"), gated("d"), gated("c")}
+
 			var have []string
 			for _, a := range Assign(x.m, []placement.Workload{x.w}) {
 				have = append(have, a.Pod.Name+":"+a.To)
 			}
+
 			if got := strings.Join(have, " "); got != row.want {
 				t.Errorf("have %s, want %s", got, row.want)
 			}

@@ -44,6 +44,7 @@ func (a *stateMachine) withoutPinnedPods(p WorkloadPlacement) WorkloadPlacement 
 	if !slices.ContainsFunc(p.Workload.Members, func(m placement.Member) bool { return hasPVCs(m.Pod) }) {
 		return p
 	}
+
 	p.Workload.NoSurge = true
 	p.Wish.Only = []types.UID{}
 	for _, m := range p.Workload.Members {
@@ -51,6 +52,7 @@ func (a *stateMachine) withoutPinnedPods(p WorkloadPlacement) WorkloadPlacement 
 			p.Wish.Only = append(p.Wish.Only, m.UID)
 		}
 	}
+
 	slices.Sort(p.Wish.Only) // the order of the members must not matter
 	return p
 }
@@ -65,6 +67,7 @@ func (a *stateMachine) pinnedMessage(w placement.Workload, place string) string 
 			where = p.place
 		}
 	}
+
 	if first == "" {
 		return ""
 	}

@@ -85,11 +85,13 @@ func TestAdvance_LeavesPodsWithTheirVolumes(t *testing.T) {
 	x.w.Members[0].Spec.Volumes = mounting("uploads")
 	x.m.Spec.Rollback = true
 	x.until(t, rollingBack)
+
 	next := func(volumesOf PodVolumes) ([]placement.Move, string) {
 		status, placements := Advance(x.m, View{Workloads: []placement.Workload{x.w}, PodVolumes: volumesOf}, x.now.Add(time.Minute))
 		moves, _ := placement.Next(placements[0].Workload, placements[0].Wish, x.now)
 		return moves, status.Message
 	}
+
 	if moves, message := next(always(volumes.BoundInPeer, "west")); len(moves) > 0 ||
 		!strings.Contains(message, "pod web stays in west with its volumes") {
 		t.Errorf("moves %v, message %q", moves, message)

@@ -21,6 +21,7 @@ func (c *checker) checkCapacity() {
 	if len(free) == 0 {
 		return // checkDestination has reported this
 	}
+
 	total := sum(free)
 	need := corev1.ResourceList{}
 	missing := []string(nil)
@@ -29,6 +30,7 @@ func (c *checker) checkCapacity() {
 		if s.Kind == v1alpha1.WorkloadCronJob {
 			continue
 		}
+
 		requests := requestsOf(&corev1.Pod{Spec: s.template.Spec})
 		pods := s.replicas - c.atDestination(s)
 		for n := range pods {
@@ -39,15 +41,18 @@ func (c *checker) checkCapacity() {
 			}
 		}
 	}
+
 	if len(missing) == 0 {
 		return
 	}
+
 	report := c.refuse
 	place := "peer " + c.to
 	if c.to == placement.Home {
 		report = c.warn
 		place = "home"
 	}
+
 	report("%s has no capacity for %s: %s; free or add capacity, or move fewer workloads", place,
 		strings.Join(missing, ", "), describeShortfall(need, total))
 }
@@ -61,10 +66,12 @@ func (c *checker) freeCapacity() []corev1.ResourceList {
 		free[i] = n.Status.Allocatable.DeepCopy()
 		index[n.Name] = i
 	}
+
 	for _, pod := range c.in.Pods {
 		if podstatus.IsTerminal(pod) {
 			continue
 		}
+
 		i, bound := index[pod.Spec.NodeName]
 		if !bound && pod.Spec.NodeName == "" && c.to != placement.Home && len(free) > 0 && placement.PlaceOf(pod, c.peerOf) == c.to {
 			// sent to the peer, not bound yet
@@ -75,6 +82,7 @@ func (c *checker) freeCapacity() []corev1.ResourceList {
 			subtract(free[i], requestsOf(pod))
 		}
 	}
+
 	return free
 }
 
@@ -101,6 +109,7 @@ func reserve(free []corev1.ResourceList, requests corev1.ResourceList) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -140,9 +149,11 @@ func describeShortfall(need, free corev1.ResourceList) string {
 			parts = append(parts, fmt.Sprintf("they need %s %s and %s is free", name, q.String(), have.String()))
 		}
 	}
+
 	if len(parts) == 0 {
 		return "no single node has enough free capacity"
 	}
+
 	slices.Sort(parts)
 	return strings.Join(parts, ", ")
 }

@@ -195,6 +195,7 @@ func nodesOf(all []*corev1.Node, place string) (peers map[string]string, nodes [
 			nodes = append(nodes, n)
 		}
 	}
+
 	slices.SortFunc(nodes, func(a, b *corev1.Node) int { return strings.Compare(a.Name, b.Name) })
 	return peers, nodes
 }
@@ -207,22 +208,26 @@ func (c *checker) selectWorkloads() {
 		c.refuse("spec.workloads.selector is invalid: %v", err)
 		return
 	}
+
 	named := map[v1alpha1.WorkloadName]bool{}
 	for _, n := range choice.Names {
 		named[n] = true
 	}
+
 	for _, s := range c.all {
 		if selects(s.WorkloadName, s.meta.Labels) {
 			delete(named, s.WorkloadName)
 			c.workloads = append(c.workloads, c.withPVCs(c.withSource(s)))
 		}
 	}
+
 	for _, n := range slices.SortedFunc(maps.Keys(named), func(a, b v1alpha1.WorkloadName) int {
 		return strings.Compare(kindAndName(a), kindAndName(b))
 	}) {
 		c.refuse("namespace %s has no %s: list its workloads with kubectl get deployments,statefulsets,cronjobs -n %s",
 			c.in.Namespace.Name, kindAndName(n), c.in.Namespace.Name)
 	}
+
 	if len(c.workloads) == 0 && len(choice.Names) == 0 {
 		c.refuse("no Deployment, StatefulSet or CronJob of namespace %s is selected: change spec.workloads", c.in.Namespace.Name)
 	}
@@ -242,6 +247,7 @@ func (c *checker) allWorkloads() []workloadInfo {
 		}
 		out = append(out, s)
 	}
+
 	for i := range c.in.StatefulSets {
 		d := &c.in.StatefulSets[i]
 		s := workloadInfo{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: d.Name}, meta: &d.ObjectMeta,
@@ -252,12 +258,14 @@ func (c *checker) allWorkloads() []workloadInfo {
 		}
 		out = append(out, s)
 	}
+
 	for i := range c.in.CronJobs {
 		d := &c.in.CronJobs[i]
 		out = append(out, workloadInfo{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: d.Name},
 			meta: &d.ObjectMeta, template: &d.Spec.JobTemplate.Spec.Template, members: c.cronJobPods(d.Name),
 			mounts: MountsOf(&d.Spec.JobTemplate.Spec.Template)})
 	}
+
 	slices.SortFunc(out, func(a, b workloadInfo) int { return strings.Compare(a.String(), b.String()) })
 	return out
 }
@@ -314,6 +322,7 @@ func (c *checker) withSource(s workloadInfo) workloadInfo {
 			counts[m.Place]++
 		}
 	}
+
 	switch {
 	case len(counts) > 0:
 		s.from = slices.MinFunc(slices.Sorted(maps.Keys(counts)), func(a, b string) int { return counts[b] - counts[a] })

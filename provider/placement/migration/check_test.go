@@ -25,6 +25,7 @@ func newNode(name, peer, cpu string) *corev1.Node {
 			Conditions:  []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
 		},
 	}
+
 	if peer != "" {
 		n.Labels[v1alpha1.LabelPeer] = peer
 		n.Spec.Taints = []corev1.Taint{{Key: v1alpha1.TaintVirtualNode, Value: peer, Effect: corev1.TaintEffectNoSchedule}}
@@ -62,6 +63,7 @@ func newPDB(name string, min, max string) policyv1.PodDisruptionBudget {
 		v := intstr.Parse(max)
 		b.Spec.MaxUnavailable = &v
 	}
+
 	return b
 }
 
@@ -288,16 +290,19 @@ func TestCheck_PlanAndDependencies(t *testing.T) {
 	in.Services = []corev1.Service{{ObjectMeta: metav1.ObjectMeta{Name: "web"},
 		Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}}},
 		{ObjectMeta: metav1.ObjectMeta{Name: "other"}, Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "other"}}}}
+
 	for i := range 10 {
 		pod := podAt("web", map[bool]string{true: "west", false: ""}[i < 2])
 		in.Pods = append(in.Pods, pod)
 	}
+
 	want := []Plan{
 		{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: "report"}, Along: []string{}},
 		{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, There: 2,
 			Steps: []int32{2, 5, 10},
 			Along: []string{"configmap/settings", "secret/registry", "secret/tls", "service/web", "serviceaccount/web"}},
 	}
+
 	v := Check(in)
 	if diff := cmp.Diff(want, v.Workloads); diff != "" || len(v.Refusals) > 0 {
 		t.Errorf("plan (-want +got):\n%s\nrefusals %v", diff, v.Refusals)

@@ -16,25 +16,30 @@ func (c *checker) dependencies(s *workloadInfo) []string {
 			found[kind+"/"+name] = true
 		}
 	}
+
 	spec := &s.template.Spec
 	add("serviceaccount", spec.ServiceAccountName)
 	configMaps, secrets := translate.References(spec)
 	for _, name := range configMaps {
 		add("configmap", name)
 	}
+
 	for _, name := range secrets {
 		add("secret", name)
 	}
+
 	for i := range c.in.Services {
 		selector := c.in.Services[i].Spec.Selector
 		if len(selector) > 0 && labels.SelectorFromSet(selector).Matches(labels.Set(s.template.Labels)) {
 			add("service", c.in.Services[i].Name)
 		}
 	}
+
 	out := make([]string, 0, len(found))
 	for name := range found {
 		out = append(out, name)
 	}
+
 	slices.Sort(out)
 	return out
 }

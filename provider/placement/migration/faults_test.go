@@ -37,23 +37,27 @@ func (c *migratingCluster) tick() {
 	if c.Refused {
 		w.Refused = "exceeded quota: small"
 	}
+
 	view := View{Workloads: []placement.Workload{w}, Gate: GateView{State: GateHolds},
 		Verdict: &Verdict{To: "west", Workloads: []Plan{{WorkloadName: c.m.Spec.Workloads.Names[0], Replicas: w.Replicas}}}}
 	if c.QuotaExceeded && !c.Refused {
 		view.Stays = "the ResourceQuota small does not allow a replacement pod"
 	}
+
 	before := c.m.Status
 	status, placements := Advance(c.m, view, c.Now())
 	c.m.Status = status
 	if status.Phase == v1alpha1.MigrationRollingBack && before.Phase != status.Phase {
 		c.rollbacks++
 	}
+
 	c.To = "west"
 	c.Share = int(Count(int32(c.Replicas), status.Share))
 	if status.Phase == v1alpha1.MigrationRollingBack || status.Phase == v1alpha1.MigrationRolledBack {
 		c.To = placement.Home
 		c.Share = c.Replicas
 	}
+
 	// otherwise the status is written first
 	if len(placements) > 0 && status.Phase == before.Phase && status.Share == before.Share {
 		c.Step(placements[0].Wish)
@@ -77,12 +81,14 @@ func (c *migratingCluster) checkStallIsExplained() {
 			counts[3]++
 		}
 	}
+
 	if counts != c.counts || c.message != c.m.Status.Message {
 		c.counts = counts
 		c.message = c.m.Status.Message
 		c.stalledFor = 0
 		return
 	}
+
 	c.stalledFor++
 	moves := c.m.Status.Phase == v1alpha1.MigrationMoving || c.m.Status.Phase == v1alpha1.MigrationRollingBack
 	if moves && c.stalledFor >= 60 && !strings.Contains(c.message, "quota") && !strings.Contains(c.message, "Quota") &&
@@ -107,6 +113,7 @@ func TestAdvance_WithFaults(t *testing.T) {
 					break
 				}
 			}
+
 			c.QuotaExceeded = false
 			c.Broken = "none"
 			for range 10000 {
@@ -115,6 +122,7 @@ func TestAdvance_WithFaults(t *testing.T) {
 					break
 				}
 			}
+
 			place := map[v1alpha1.MigrationPhase]string{v1alpha1.MigrationCompleted: "west", v1alpha1.MigrationRolledBack: placement.Home}
 			if where, final := place[c.m.Status.Phase]; !final || c.ReadyAt(where) != c.Replicas {
 				t.Fatalf("it is %s (%s), with %d of %d in west:\n%s", c.m.Status.Phase, c.m.Status.Message,
@@ -126,6 +134,7 @@ func TestAdvance_WithFaults(t *testing.T) {
 			outcomes[c.m.Status.Phase]++
 		})
 	}
+
 	if outcomes[v1alpha1.MigrationCompleted] < 100 || outcomes[v1alpha1.MigrationRolledBack] < 100 {
 		t.Errorf("outcomes = %v, want at least 100 of each", outcomes)
 	}

@@ -65,11 +65,13 @@ func (a *stateMachine) blockedSuffix() string {
 	if a.view.Budget {
 		return "; a PodDisruptionBudget allows no more evictions now"
 	}
+
 	for _, w := range a.view.Workloads {
 		if w.Refused != "" {
 			return fmt.Sprintf("; cannot create a pod for %s: %s", w.Name, w.Refused)
 		}
 	}
+
 	for _, mw := range a.status.Workloads {
 		place := placeOf(a.spec.To)
 		if a.status.Phase == v1alpha1.MigrationRollingBack {
@@ -80,6 +82,7 @@ func (a *stateMachine) blockedSuffix() string {
 			return "; " + why
 		}
 	}
+
 	return ""
 }
 
@@ -98,10 +101,12 @@ func (a *stateMachine) rolloutSuffix() string {
 				versions[version(m.Pod)] = true
 			}
 		}
+
 		if w.Kind != string(v1alpha1.WorkloadStatefulSet) && len(versions) > 1 {
 			return "; a rolling update of " + kindAndName(mw.WorkloadName) + " is in progress, and its Ready pods stay until it finishes"
 		}
 	}
+
 	return ""
 }
 
@@ -126,5 +131,6 @@ func (a *stateMachine) progressMessage() string {
 			all = all + mw.Replicas
 		}
 	}
+
 	return fmt.Sprintf("%d of %d pods are Ready %s, %d of %d in total", moved, want, locative(placeOf(a.spec.To)), ready, all)
 }

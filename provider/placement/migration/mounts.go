@@ -40,12 +40,14 @@ func MountsOfStatefulSet(set *appsv1.StatefulSet) Mounts {
 	for i := range set.Spec.VolumeClaimTemplates {
 		m.Templates = append(m.Templates, set.Spec.VolumeClaimTemplates[i].Name)
 	}
+
 	for _, v := range set.Spec.Template.Spec.Volumes {
 		// A volumeClaimTemplate replaces the volume of the same name.
 		if v.PersistentVolumeClaim != nil && !slices.Contains(m.Templates, v.Name) {
 			m.PVCs = append(m.PVCs, v.PersistentVolumeClaim.ClaimName)
 		}
 	}
+
 	if set.Spec.Ordinals != nil {
 		m.FirstOrdinal = int(set.Spec.Ordinals.Start)
 	}
@@ -87,6 +89,7 @@ func groupPVCs(w placement.Workload, m Mounts, existing []string) []pvcGroup {
 		if len(names) == 0 {
 			return
 		}
+
 		g := groups[ordinal]
 		g.names = append(g.names, names...)
 		g.scaledDown = ordinal < m.FirstOrdinal || ordinal >= m.FirstOrdinal+int(w.Replicas)
@@ -95,12 +98,14 @@ func groupPVCs(w placement.Workload, m Mounts, existing []string) []pvcGroup {
 		}
 		groups[ordinal] = g
 	}
+
 	add(m.FirstOrdinal, nil, m.PVCs...)
 	for _, name := range existing {
 		if ordinal, ok := m.ordinalOf(w.Name, name); ok {
 			add(ordinal, nil, name)
 		}
 	}
+
 	for _, member := range w.Members {
 		ordinal := 0
 		ok := true
@@ -111,6 +116,7 @@ func groupPVCs(w placement.Workload, m Mounts, existing []string) []pvcGroup {
 			add(ordinal, member.Pod, translate.Claims(&member.Spec)...)
 		}
 	}
+
 	var out []pvcGroup
 	for _, ordinal := range slices.Sorted(maps.Keys(groups)) {
 		g := groups[ordinal]

@@ -60,6 +60,7 @@ func (a *stateMachine) hasNoPods() bool {
 		}
 		hasReplicated = true
 	}
+
 	return hasReplicated
 }
 
@@ -135,6 +136,7 @@ func (a *stateMachine) isStepSettled() bool {
 			return false
 		}
 	}
+
 	return a.combinedTransferStep().done
 }
 
@@ -158,6 +160,7 @@ func (a *stateMachine) desiredPlacements() []WorkloadPlacement {
 			out = append(out, a.withoutPinnedPods(WorkloadPlacement{Workload: w, Wish: desired}))
 		}
 	}
+
 	return out
 }
 
@@ -175,6 +178,7 @@ func (a *stateMachine) desiredPlacement(w placement.Workload, from string) (plac
 	if !a.hasPropagated() {
 		return placement.DesiredPlacement{}, false
 	}
+
 	switch a.status.Phase {
 	case v1alpha1.MigrationMoving, v1alpha1.MigrationGating:
 		if maxConcurrent == 0 {
@@ -194,6 +198,7 @@ func (a *stateMachine) desiredPlacement(w placement.Workload, from string) (plac
 			Why: fmt.Sprintf("%s is rolling back: moves back to %s", name, placeName(from)),
 		}, true
 	}
+
 	return placement.DesiredPlacement{}, false
 }
 
@@ -236,6 +241,7 @@ func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Wor
 	if mw.Kind == v1alpha1.WorkloadCronJob && share < 100 {
 		share = 0 // its Jobs switch at the last step
 	}
+
 	atPlace := map[string]int32{}
 	gated := []*corev1.Pod(nil)
 	for _, member := range w.Members {
@@ -247,6 +253,7 @@ func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Wor
 			atPlace[version(member.Pod)]++
 		}
 	}
+
 	slices.SortFunc(gated, func(a, b *corev1.Pod) int { return cmp.Compare(a.Name, b.Name) })
 	var out []Assignment
 	for _, pod := range gated {
@@ -257,11 +264,13 @@ func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Wor
 			}
 			continue
 		}
+
 		place := mw.From
 		if share >= 100 || atPlace[version(pod)] < Count(w.Replicas, share) {
 			place = to
 			atPlace[version(pod)]++
 		}
+
 		isForbidden := func(place string) bool {
 			return slices.Contains(m.Status.Unpeered, place) || podRestriction(rules, &pod.Spec, place) != ""
 		}
@@ -272,9 +281,11 @@ func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Wor
 		if isForbidden(place) {
 			place = fallbackPlace(mw.From, to, place, isForbidden)
 		}
+
 		out = append(out, Assignment{Pod: pod, To: place, Why: fmt.Sprintf("Migration %s/%s keeps %d%% of %s in %s: this pod goes to %s%s",
 			m.Namespace, m.Name, share, kindAndName(mw.WorkloadName), m.Status.To, placeName(place), suffix)})
 	}
+
 	return out
 }
 
@@ -313,6 +324,7 @@ func StrandedWithVolumes(m *v1alpha1.Migration, workloads []placement.Workload, 
 			}
 		}
 	}
+
 	return out
 }
 

@@ -13,6 +13,7 @@ func (c *checker) checkReachability() {
 	if c.to == placement.Home {
 		return
 	}
+
 	refused := false
 	for i := range c.workloads {
 		s := &c.workloads[i]
@@ -29,10 +30,12 @@ func (c *checker) checkReachability() {
 			c.refuse("%s would lose traffic in %s: %s; to move it anyway, migrate again with --allow-unreachable (spec.allowUnreachable)",
 				s, c.to, reachability.Summarize(blocking))
 		}
+
 		if len(advisory) > 0 {
 			c.warn("%s may lose traffic in %s: %s", s, c.to, reachability.Summarize(advisory))
 		}
 	}
+
 	if warning := c.in.Network.Incomplete(); warning != "" {
 		c.warn("%s", warning)
 	}

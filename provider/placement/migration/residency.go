@@ -43,12 +43,14 @@ func workloadRestriction(rules Residency, w placement.Workload, place string) st
 	if why := podRestriction(rules, &corev1.PodSpec{}, place); why != "" {
 		return why
 	}
+
 	var first string // the lowest, so that the message does not depend on the order of the members
 	for _, m := range w.Members {
 		if why := podRestriction(rules, &m.Spec, place); why != "" && !placement.IsInactive(m.Pod) && (first == "" || why < first) {
 			first = why
 		}
 	}
+
 	if first == "" {
 		return ""
 	}
@@ -65,6 +67,7 @@ func (c *checker) checkResidency() {
 		c.refuse("%s. Choose another destination, or ask a cluster administrator to change the rule", why)
 		return
 	}
+
 	for i := range c.workloads {
 		s := &c.workloads[i]
 		w := placement.Workload{Kind: string(s.Kind), Name: s.Name}

@@ -20,6 +20,7 @@ func TestStranded_NotPodsKeptAtHome(t *testing.T) {
 	if moves := Stranded(m, workloads); len(moves) != 1 {
 		t.Errorf("%d moves for a pod that a Migration placed", len(moves))
 	}
+
 	pod.Labels = map[string]string{v1alpha1.LabelKeptAtHome: "true"}
 	if moves := Stranded(m, workloads); len(moves) != 0 {
 		t.Errorf("%d moves for a pod that is kept at home", len(moves))

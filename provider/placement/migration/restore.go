@@ -34,6 +34,7 @@ func FinalStatus(m *v1alpha1.Migration, controls func(v1alpha1.WorkloadName) boo
 	if !isFinal(s.Phase) || s.StartTime == nil || c == nil {
 		return ""
 	}
+
 	r := record{Name: m.Name, To: m.Spec.To, Phase: s.Phase, Reason: c.Reason, Message: c.Message, StartTime: s.StartTime,
 		Workloads: slices.DeleteFunc(slices.Clone(s.Workloads), func(w v1alpha1.MigratedWorkload) bool { return !controls(w.WorkloadName) })}
 	text, err := json.Marshal(r)
@@ -51,6 +52,7 @@ func (a *stateMachine) restore() bool {
 		r.Name != a.m.Name || r.To != a.spec.To || !isFinal(r.Phase) || r.StartTime == nil || r.Reason == "" {
 		return false
 	}
+
 	a.status.To = placeName(placeOf(a.spec.To))
 	a.status.StartTime = r.StartTime
 	a.status.Workloads = r.Workloads
@@ -58,6 +60,7 @@ func (a *stateMachine) restore() bool {
 		a.status.Step = int32(len(Steps(a.spec)))
 		a.status.Share = 100
 	}
+
 	// The backup may have spec.volumes.release from before a rollback, and must not cause a release by itself.
 	a.status.ReleaseIgnored = r.Phase == v1alpha1.MigrationRolledBack && a.spec.Volumes != nil && a.spec.Volumes.Release
 	a.updateMovedTotal()

@@ -22,15 +22,18 @@ func TestAdvance_RestoredMigrationDoesNotStartAgain(t *testing.T) {
 			x.m.Annotations = map[string]string{v1alpha1.AnnotationFinalStatus: FinalStatus(x.m, func(v1alpha1.WorkloadName) bool { return true })}
 			x.m.Status = v1alpha1.MigrationStatus{}
 			x.moves = 0
+
 			for range 5 {
 				x.tick()
 			}
+
 			if s := x.m.Status; s.Phase != phase || x.moves > 0 || !cmp.Equal(s.Workloads, before.Workloads) {
 				t.Errorf("%s: after a restore, it has made %d moves, and has the status %+v", phase, x.moves, s)
 			}
 			if stalled := meta.IsStatusConditionTrue(x.m.Status.Conditions, v1alpha1.ConditionStalled); stalled != (gate == GateFails) {
 				t.Errorf("%s: Stalled is %t", phase, stalled)
 			}
+
 			x.m.Name = "copy"
 			x.m.Status = v1alpha1.MigrationStatus{}
 			x.tick()
@@ -51,15 +54,18 @@ func TestCheck_ListsPodsLeftBehind(t *testing.T) {
 		}
 		return p
 	}
+
 	in := newInput()
 	in.Pods = []*corev1.Pod{
 		pod("web", "web", "", "ReplicaSet", appsv1.DefaultDeploymentUniqueLabelKey), pod("canary", "web", "", "ReplicaSet", "rollouts-pod-template-hash"),
 		pod("db", "db", "full", "Cluster", "x"), pod("debug", "debug", "", "", "x"), pod("run", "report", "", "Job", "x"),
 		pod("there", "db", "west", "Cluster", "x"), pod("idle", "agent", "full", "DaemonSet", "x"),
 	}
+
 	if got := Check(in).LeftBehind; got != nil {
 		t.Errorf("a Migration of one Deployment lists %q", got)
 	}
+
 	in.Spec.Workloads = v1alpha1.WorkloadChoice{All: true}
 	want := []string{"canary (ReplicaSet web-1) stays at home", "db (Cluster db-1) stays in full", "debug (no controller) stays at home",
 		"run (Job report-1) stays at home"}

@@ -72,6 +72,7 @@ func (c *checker) checkSteps() {
 		}
 		last = s
 	}
+
 	if last != 100 {
 		c.refuse("steps %v do not end with 100: use, for example, 10,50,100", steps)
 	}
@@ -119,11 +120,13 @@ func (c *checker) checkGate() {
 	if job == nil {
 		return
 	}
+
 	for i := range c.in.CronJobs {
 		if c.in.CronJobs[i].Name == job.FromCronJob {
 			return
 		}
 	}
+
 	c.refuse("the gate's CronJob %s is not in namespace %s: create it with suspend: true, or name another",
 		job.FromCronJob, c.in.Namespace.Name)
 }
@@ -142,6 +145,7 @@ func (c *checker) checkVolumes(s *workloadInfo) {
 	if len(s.mounts.Templates) > 0 && c.in.Spec.Volumes == nil {
 		c.refuse("%s has PVCs (volumeClaimTemplates %s), which cannot follow: %s", s, strings.Join(s.mounts.Templates, ", "), advice)
 	}
+
 	for i := range s.template.Spec.Volumes {
 		v := &s.template.Spec.Volumes[i]
 		if v.PersistentVolumeClaim != nil && c.in.Spec.Volumes == nil {
@@ -150,9 +154,11 @@ func (c *checker) checkVolumes(s *workloadInfo) {
 			c.refuse("%s has volume %s (%s), which cannot follow: remove it from the template, or name other workloads", s, v.Name, what)
 		}
 	}
+
 	if c.in.Volumes == nil || c.to == placement.Home {
 		return
 	}
+
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.in.Namespace.Name}}
 	pod.Spec.Volumes = slices.DeleteFunc(slices.Clone(s.template.Spec.Volumes), func(v corev1.Volume) bool { return v.Ephemeral == nil })
 	if v := c.in.Volumes(pod); v.HomeOnly() || (v.Peer != "" && v.Peer != c.to) {
@@ -175,6 +181,7 @@ func (c *checker) checkPDBs(s *workloadInfo) {
 	if s.Kind == v1alpha1.WorkloadCronJob || s.replicas == 0 || c.atDestination(s) == s.replicas {
 		return
 	}
+
 	for i := range c.in.Budgets {
 		b := &c.in.Budgets[i]
 		selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
@@ -185,6 +192,7 @@ func (c *checker) checkPDBs(s *workloadInfo) {
 			c.refuse("PodDisruptionBudget %s never allows evicting a pod of %s (%s): change it to allow at least one disruption", b.Name, s, why)
 		}
 	}
+
 	if found := placement.MatchingPDBs(c.in.Budgets, s.template.Labels); len(found) > 1 {
 		c.refuse("PodDisruptionBudgets %s all select the pods of %s, so the Eviction API rejects them: change the selectors so that only one does",
 			strings.Join(found, ", "), s)
@@ -229,6 +237,7 @@ func blockingField(b *policyv1.PodDisruptionBudget, pods int) string {
 			return "minAvailable " + minAvailable.String()
 		}
 	}
+
 	return ""
 }
 
@@ -237,6 +246,7 @@ func (c *checker) checkFit(s *workloadInfo) {
 	if c.to == placement.Home {
 		return
 	}
+
 	pod := &corev1.Pod{Spec: s.template.Spec}
 	pod.Spec.TopologySpreadConstraints = nil // the webhook relaxes them
 	var closest fit.Obstacle
@@ -250,6 +260,7 @@ func (c *checker) checkFit(s *workloadInfo) {
 			closest = o
 		}
 	}
+
 	switch closest.Cause {
 	case fit.None: // checkDestination has reported this
 	case fit.Selector:

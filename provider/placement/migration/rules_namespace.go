@@ -17,6 +17,7 @@ func (c *checker) checkLeftBehind() {
 	if !c.in.Spec.Workloads.All {
 		return
 	}
+
 	moves := map[string]bool{}
 	for i := range c.workloads {
 		s := &c.workloads[i]
@@ -26,6 +27,7 @@ func (c *checker) checkLeftBehind() {
 				(s.Kind == v1alpha1.WorkloadDeployment && metav1.HasLabel(m.ObjectMeta, appsv1.DefaultDeploymentUniqueLabelKey))
 		}
 	}
+
 	for _, m := range c.filterPods(func(pod *corev1.Pod) bool { return !moves[pod.Name] && pod.Spec.NodeName != "" }) {
 		owner := metav1.GetControllerOf(m.Pod)
 		controller := "no controller"

@@ -53,6 +53,7 @@ func (c *checker) checkPreemption() {
 	if c.to == placement.Home {
 		return
 	}
+
 	preemptible := false
 	for _, n := range c.nodes {
 		info := nodepool.InfoOf(n)
@@ -62,6 +63,7 @@ func (c *checker) checkPreemption() {
 		preemptible = true
 		c.verdict.Expendable = c.verdict.Expendable || (info != nil && info.Priority == v1alpha1.TenantPriorityExpendable)
 	}
+
 	const remedy = "Ask its administrator for a pool that grows, or for spillway peer --trusted"
 	if c.verdict.Expendable {
 		c.warn("%s runs the cluster autoscaler, which deletes nodes that run only offloaded pods, and its own pods can preempt them: "+
@@ -77,6 +79,7 @@ func (c *checker) checkServiceReferences(s *workloadInfo) {
 	if c.to == placement.Home || c.in.Hidden == nil {
 		return
 	}
+
 	for _, call := range translate.ServiceRefs(c.in.Namespace.Name, &s.samplePod().Spec, c.in.ConfigMaps, c.in.Hidden) {
 		const unresolved = "%s references %s (%s), which pods in %s cannot resolve, or resolve to the provider's Service of that name: "
 		if c.in.WhyHidden != nil && c.in.WhyHidden(call.Namespace) != "" {
@@ -94,11 +97,13 @@ func (c *checker) checkPortability(s *workloadInfo) {
 	if c.in.Peering == nil {
 		return
 	}
+
 	in := portability.Input{Pod: s.samplePod(), Namespace: c.in.Namespace.Name, Peering: c.in.Peering, Nodes: c.nodes,
 		ServiceAccounts: c.in.ServiceAccounts, Services: c.in.Services, ConfigMaps: c.in.ConfigMaps, Secrets: c.in.Secrets}
 	if c.in.Policy != nil {
 		in.Policy = c.in.Policy(s.template.Labels)
 	}
+
 	for _, f := range portability.Check(in) {
 		c.warn("%s %s: %s", s, f.Message, f.Action)
 	}
@@ -110,6 +115,7 @@ func (c *checker) checkHostIP(s *workloadInfo) {
 	if c.to == placement.Home {
 		return
 	}
+
 	var variables []string
 	pod := s.samplePod()
 	for _, container := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
@@ -120,6 +126,7 @@ func (c *checker) checkHostIP(s *workloadInfo) {
 			}
 		}
 	}
+
 	if len(variables) > 0 {
 		c.warn("%s reads its node's IP (%s), which in %s is a node of the provider: override these variables there "+
 			"(peers[].patch.env of an OffloadPolicy)", s, strings.Join(variables, ", "), c.to)
@@ -131,6 +138,7 @@ func (c *checker) checkLocalTraffic(s *workloadInfo) {
 	if c.to == placement.Home || s.Kind == v1alpha1.WorkloadCronJob || s.replicas == 0 {
 		return
 	}
+
 	for i := range c.in.Services {
 		svc := &c.in.Services[i]
 		external := svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal

@@ -30,6 +30,7 @@ func (s *Storage) planPVC(name, to string, mapping map[string]string, rollback b
 		p.Refusal = "it does not exist: create it, or remove it from the template"
 		return p
 	}
+
 	pv := find(s.PVs, pvc.Spec.VolumeName)
 	p.StorageClass = volumes.ClassOf(pvc)
 	p.Size = *pvc.Spec.Resources.Requests.Storage()
@@ -37,14 +38,17 @@ func (s *Storage) planPVC(name, to string, mapping map[string]string, rollback b
 		p.From = pv.Labels[v1alpha1.LabelPeer]
 		p.Size = *pv.Spec.Capacity.Storage()
 	}
+
 	p.Refusal = cmp.Or(s.transferInProgress(pvc), unbound(pvc, pv))
 	if p.Refusal != "" {
 		return p
 	}
+
 	p.There = p.From == to
 	if p.There {
 		return p
 	}
+
 	p.TargetClass = s.targetClass(pvc, to, mapping)
 	p.Refusal = cmp.Or(volumes.UntransferablePVC(pvc), ownedByOperator(pvc), volumes.UntransferableVolume(pv), resizing(pvc),
 		s.unsuitableRoute(p.From, to))
@@ -59,6 +63,7 @@ func (s *Storage) planPVC(name, to string, mapping map[string]string, rollback b
 	default:
 		p.Refusal = s.unsafeDriver(volumes.DriverOf(pv), p.StorageClass, to)
 	}
+
 	return p
 }
 
@@ -70,6 +75,7 @@ func (s *Storage) transferInProgress(pvc *corev1.PersistentVolumeClaim) string {
 			name = t.Name
 		}
 	}
+
 	if name == "" {
 		return ""
 	}
@@ -165,11 +171,13 @@ func (s *Storage) unsafeDriver(driver, class, peer string) string {
 	if isKnownSafe(driver) || s.findClass(rehearsed) != nil {
 		return ""
 	}
+
 	// After a transfer, the class of a PVC need not be that of its volume.
 	hasDriver := func(c *storagev1.StorageClass) bool { return c != nil && c.Provisioner == driver }
 	if other := s.findClass(hasDriver); other != nil && !hasDriver(find(s.Classes, class)) {
 		class = other.Name
 	}
+
 	return fmt.Sprintf("the driver %s is not known to keep a disk when its PersistentVolume is replaced: try it on a scratch PVC "+
 		"with spillway migrate rehearse --storage-class %s --to %s", driver, class, peer)
 }
@@ -183,11 +191,13 @@ func PrepareTransfer(m *v1alpha1.Migration, t *v1alpha1.VolumeTransfer, s *Stora
 			return nil, fmt.Sprintf("VolumeTransfer %s of %s is in progress", o.Name, kindAndName(t.Spec.Workload))
 		}
 	}
+
 	if t.Spec.Reverts != "" {
 		if reverted := find(s.Transfers, t.Spec.Reverts); reverted == nil || !retainsDisks(reverted) || reverted.Spec.Release {
 			return nil, releasedMessage(t.Spec.Reverts)
 		}
 	}
+
 	t = t.DeepCopy()
 	for i := range t.Spec.PVCs {
 		if why := s.preparePVC(m, &t.Spec, &t.Spec.PVCs[i]); why != "" {
@@ -209,6 +219,7 @@ func (s *Storage) preparePVC(m *v1alpha1.Migration, spec *v1alpha1.VolumeTransfe
 	if spec.Reverts != "" { // the target exists, and the source may be gone
 		return s.transferInProgress(pvc)
 	}
+
 	mapping := m.Spec.Volumes.StorageClasses
 	if spec.To != placeOf(m.Spec.To) { // the mapping names classes of the destination
 		mapping = nil
@@ -216,6 +227,7 @@ func (s *Storage) preparePVC(m *v1alpha1.Migration, spec *v1alpha1.VolumeTransfe
 			mapping = map[string]string{volumes.ClassOf(pvc): s.formerClass(pvc, spec.To)}
 		}
 	}
+
 	plan := s.planPVC(p.Name, spec.To, mapping, spec.Rollback)
 	p.StorageClassName = plan.TargetClass
 	p.Size = targetSize(m.Spec.Volumes, p.Name)

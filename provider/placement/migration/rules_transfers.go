@@ -30,15 +30,18 @@ func (c *checker) withPVCs(s workloadInfo) workloadInfo {
 	if c.in.Spec.Volumes == nil || c.in.Storage == nil {
 		return s
 	}
+
 	var existing []string
 	for i := range c.in.Storage.PVCs {
 		existing = append(existing, c.in.Storage.PVCs[i].Name)
 	}
+
 	for _, g := range groupPVCs(s.workload(), s.mounts, existing) {
 		for _, name := range g.names {
 			if slices.ContainsFunc(s.pvcs, func(p PVCPlan) bool { return p.Name == name }) {
 				continue
 			}
+
 			p := c.in.Storage.planPVC(name, c.to, c.in.Spec.Volumes.StorageClasses, false)
 			if size := targetSize(c.in.Spec.Volumes, name); size != nil && size.Cmp(p.Size) > 0 && !p.There {
 				p.Size = *size
@@ -52,6 +55,7 @@ func (c *checker) withPVCs(s workloadInfo) workloadInfo {
 			s.pvcs = append(s.pvcs, p)
 		}
 	}
+
 	moving := s.movingPVCs()
 	if len(s.members) == 0 && len(s.pvcs) > 0 {
 		s.from = c.to
@@ -89,6 +93,7 @@ func (c *checker) unsuitableWorkload(s *workloadInfo, g pvcGroup, pvc string) st
 	case perPod:
 		return ""
 	}
+
 	for i := range c.in.Storage.Autoscalers {
 		hpa := &c.in.Storage.Autoscalers[i]
 		if target := hpa.Spec.ScaleTargetRef; target.Kind == string(s.Kind) && target.Name == s.Name && hpa.Spec.MaxReplicas > 1 {
@@ -107,11 +112,13 @@ func (c *checker) otherUser(s *workloadInfo, pvc string) string {
 			users = append(users, other.String())
 		}
 	}
+
 	for i := range c.in.Storage.Jobs {
 		if job := &c.in.Storage.Jobs[i]; !isJobFinished(job) && slices.Contains(translate.Claims(&job.Spec.Template.Spec), pvc) {
 			users = append(users, "job/"+job.Name)
 		}
 	}
+
 	for _, pod := range c.in.Pods {
 		if pod.Namespace != c.in.Namespace.Name || podstatus.IsTerminal(pod) || pod.DeletionTimestamp != nil ||
 			!slices.Contains(translate.Claims(&pod.Spec), pvc) {
@@ -121,6 +128,7 @@ func (c *checker) otherUser(s *workloadInfo, pvc string) string {
 			users = append(users, "pod/"+pod.Name)
 		}
 	}
+
 	if len(users) == 0 {
 		return ""
 	}
@@ -160,6 +168,7 @@ func (c *checker) checkTransfers() {
 		c.warn("PVCs, PersistentVolumes or StorageClasses could not be read, so only the controller checks the PVCs")
 		return
 	}
+
 	var moving []PVCPlan
 	transfers := 0 // how many run at the same time
 	for i := range c.workloads {
@@ -168,6 +177,7 @@ func (c *checker) checkTransfers() {
 			transfers = transfers + 1
 		}
 	}
+
 	c.checkMapping()
 	if len(moving) == 0 {
 		return
@@ -175,6 +185,7 @@ func (c *checker) checkTransfers() {
 	if c.in.Storage.Disabled {
 		c.refuse("%s", DisabledMessage)
 	}
+
 	c.refusePVCs(moving)
 	c.checkStorageQuotas(moving, transfers)
 	c.checkReservationQuotas()
@@ -207,11 +218,13 @@ func (c *checker) checkMapping() {
 			}
 		}
 	}
+
 	for _, class := range slices.Sorted(maps.Keys(c.in.Spec.Volumes.StorageClasses)) {
 		if !used[class] {
 			c.warn("no PVC of these workloads has the StorageClass %s, so its mapping has no effect: check the name", class)
 		}
 	}
+
 	for _, pattern := range slices.Sorted(maps.Keys(c.in.Spec.Volumes.TargetSizes)) {
 		if !slices.ContainsFunc(c.workloads, func(s workloadInfo) bool {
 			return slices.ContainsFunc(s.pvcs, func(p PVCPlan) bool {
@@ -236,6 +249,7 @@ func (c *checker) checkStorageQuotas(pvcs []PVCPlan, transfers int) {
 		if own := c.in.Storage.findClass(isSpillwayClass); own != nil && c.to != placement.Home {
 			class = own.Name
 		}
+
 		prefix := corev1.ResourceName(class + classQuotaInfix)
 		add(need, corev1.ResourceList{
 			corev1.ResourcePersistentVolumeClaims: count(2), "count/persistentvolumeclaims": count(2),
@@ -243,11 +257,13 @@ func (c *checker) checkStorageQuotas(pvcs []PVCPlan, transfers int) {
 			corev1.ResourceRequestsStorage:                 p.Size, prefix + corev1.ResourceRequestsStorage: p.Size,
 		})
 	}
+
 	for i := range c.in.Quotas {
 		q := &c.in.Quotas[i]
 		if len(q.Spec.Scopes) > 0 || q.Spec.ScopeSelector != nil {
 			continue
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(q.Status.Hard)) {
 			more := need[name]
 			used := q.Status.Used[name]
@@ -258,6 +274,7 @@ func (c *checker) checkStorageQuotas(pvcs []PVCPlan, transfers int) {
 				total.Add(count(len(pvcs)))
 				amount = "more than " + amount
 			}
+
 			total.Add(more)
 			if !more.IsZero() && total.Cmp(hard) > 0 {
 				c.refuse("the transfers need %s of %s until their release, and the ResourceQuota %s has %s of %s used: raise it",
@@ -273,12 +290,14 @@ func (c *checker) checkReservationQuotas() {
 	if c.to == placement.Home || c.in.Spec.Volumes.Skips(v1alpha1.TransferCheckReservation) {
 		return
 	}
+
 	need := corev1.ResourceList{}
 	for i := range c.workloads {
 		if s := &c.workloads[i]; len(s.movingPVCs()) > 0 && s.replicas > 0 {
 			add(need, requestsOf(s.samplePod()))
 		}
 	}
+
 	delete(need, corev1.ResourcePods)
 	for i := range c.in.Quotas {
 		q := &c.in.Quotas[i]
@@ -300,10 +319,12 @@ func (c *checker) checkPeerStorage(pvcs []PVCPlan) {
 	if c.to == placement.Home || len(c.nodes) == 0 {
 		return
 	}
+
 	limit, err := resource.ParseQuantity(c.nodes[0].Annotations[v1alpha1.AnnotationStorageLimit])
 	if err != nil {
 		return // no limit
 	}
+
 	var used, need resource.Quantity
 	counted := map[string]bool{} // two PersistentVolumes may name one twin
 	for i := range c.in.Storage.PVs {
@@ -314,9 +335,11 @@ func (c *checker) checkPeerStorage(pvcs []PVCPlan) {
 			used.Add(*pv.Spec.Capacity.Storage())
 		}
 	}
+
 	for _, p := range pvcs {
 		need.Add(p.Size)
 	}
+
 	total := used.DeepCopy()
 	total.Add(need)
 	if total.Cmp(limit) > 0 {

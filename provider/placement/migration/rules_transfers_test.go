@@ -39,6 +39,7 @@ func (s *Storage) addPVC(name string) {
 			Resources: corev1.VolumeResourceRequirements{Requests: size.DeepCopy()}},
 		Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: size},
 	})
+
 	s.PVs = append(s.PVs, corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: "pv-" + name, Labels: map[string]string{},
 			Annotations: map[string]string{volumes.AnnotationProvisionedBy: "disks.test"}},
@@ -69,9 +70,11 @@ func newStatefulInput() Input {
 		Replicas: d.Spec.Replicas, Selector: d.Spec.Selector, Template: d.Spec.Template,
 		VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}},
 	}}}
+
 	for i := range 3 {
 		in.Storage.addPVC(fmt.Sprintf("data-db-%d", i))
 	}
+
 	for i := range 2 {
 		pod := podAt("db", "")
 		pod.Name = fmt.Sprintf("db-%d", i)
@@ -373,14 +376,17 @@ func TestCheck_PlansPVCs(t *testing.T) {
 	in.Storage.PVCs[2].DeletionTimestamp = &metav1.Time{}
 	in.Storage.addPVC("data-db-01")
 	in.Storage.addPVC("data-db-1-0")
+
 	want := []PVCPlan{
 		{Name: "data-db-0", Pod: "db-0", Size: size, StorageClass: "fast", TargetClass: "gp3"},
 		{Name: "data-db-1", Pod: "db-1", Size: size, StorageClass: "fast", From: "west", There: true},
 		{Name: "data-db-2", Size: size, StorageClass: "fast", Refusal: "it is being deleted: wait until it is gone"},
 	}
+
 	if diff := cmp.Diff(want, Check(in).Workloads[0].PVCs); diff != "" {
 		t.Errorf("PVCs (-want +got):\n%s", diff)
 	}
+
 	in = newStatefulInput()
 	fromWest(&in)
 	in.Pods = nil
@@ -397,6 +403,7 @@ func TestPrepareTransfer(t *testing.T) {
 		t.Spec.To = ""
 		s.PVs[0].Labels[v1alpha1.LabelPeer] = "west"
 	}
+
 	discarding := func(release bool) func(*transfer, *Storage) {
 		return func(t *transfer, s *Storage) {
 			back(t, s)
@@ -407,6 +414,7 @@ func TestPrepareTransfer(t *testing.T) {
 			s.Transfers[0].Status.Phase = v1alpha1.TransferCompleted
 		}
 	}
+
 	for name, row := range map[string]struct {
 		change         func(*transfer, *Storage)
 		class, refusal string
@@ -436,6 +444,7 @@ func TestPrepareTransfer(t *testing.T) {
 			planned := &transfer{Spec: v1alpha1.VolumeTransferSpec{Namespace: "shop", Workload: in.Spec.Workloads.Names[0], To: "west",
 				PVCs: []v1alpha1.TransferPVC{{Name: "data-db-0", UID: "data-db-0"}}}}
 			row.change(planned, in.Storage)
+
 			got, why := PrepareTransfer(&v1alpha1.Migration{Spec: in.Spec}, planned, in.Storage)
 			if !strings.Contains(why, row.refusal) || (got == nil) != (row.refusal != "") ||
 				(got != nil && got.Spec.PVCs[0].StorageClassName != row.class) {

@@ -79,6 +79,7 @@ func (c *checker) warnOfLeavingHome(pvcs []PVCPlan) {
 	if c.to == placement.Home {
 		return
 	}
+
 	var all []string
 	unproved := map[string]bool{}
 	for _, p := range pvcs {
@@ -91,6 +92,7 @@ func (c *checker) warnOfLeavingHome(pvcs []PVCPlan) {
 			"--storage-class %s --to %[2]s", cmp.Or(p.TargetClass, "the default class"), c.to,
 			strings.TrimSuffix(p.StorageClass+"="+p.TargetClass, "="))
 	}
+
 	c.warn("backups and snapshots of home's disks no longer cover %s after the move: back up the data in %s", listPVCs(all), c.to)
 	if names := c.selectPVCs(pvcs, func(pv *corev1.PersistentVolume) bool {
 		policy := cmp.Or(pv.Annotations[v1alpha1.AnnotationReclaimPolicy], string(pv.Spec.PersistentVolumeReclaimPolicy))

@@ -19,6 +19,7 @@ func (c *checker) checkOnePerNode(s *workloadInfo) {
 	if c.to == placement.Home {
 		return
 	}
+
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.in.Namespace.Name, Labels: s.template.Labels}, Spec: s.template.Spec}
 	requirements := fit.RequirementsOf(pod)
 	nodes := slices.DeleteFunc(c.schedulableNodes(), func(n *corev1.Node) bool { return requirements.Check(n).Cause != fit.None })
@@ -30,6 +31,7 @@ func (c *checker) checkOnePerNode(s *workloadInfo) {
 			hosts += fit.Hosts(n, nodepool.InfoOf(n))
 		}
 	}
+
 	countsVirtual := slices.ContainsFunc(nodes, func(n *corev1.Node) bool {
 		return nodepool.InfoOf(n) == nil || metav1.HasLabel(n.ObjectMeta, corev1.LabelHostname)
 	})
@@ -42,6 +44,7 @@ func (c *checker) checkOnePerNode(s *workloadInfo) {
 			}
 		}
 	}
+
 	switch fits := int64(s.replicas) <= hosts; {
 	case constraint == "" || hosts == 0: // checkFit or checkCapacity has reported the latter
 	case !fits && countsVirtual:
@@ -63,6 +66,7 @@ func (c *checker) checkDisruption(s *workloadInfo) {
 	if s.replicas != 1 || c.atDestination(s) == 1 {
 		return
 	}
+
 	switch {
 	case s.Kind == v1alpha1.WorkloadStatefulSet || c.isTransferred(s):
 		c.warn("%s has one replica: it is unavailable from the eviction until the replacement is Ready", s)
@@ -116,6 +120,7 @@ func (c *checker) checkImages(s *workloadInfo) {
 	if c.to == placement.Home || s.replicas == 0 || c.atDestination(s) > 0 {
 		return
 	}
+
 	running := map[string]bool{"": true}
 	for _, pod := range c.in.Pods {
 		if c.peerOf(pod.Spec.NodeName) == c.to && placement.Ready(pod) {
@@ -124,12 +129,14 @@ func (c *checker) checkImages(s *workloadInfo) {
 			}
 		}
 	}
+
 	var untested []string
 	for i := range s.template.Spec.Containers {
 		if image := s.template.Spec.Containers[i].Image; !running[image] {
 			untested = append(untested, image)
 		}
 	}
+
 	if len(untested) > 0 {
 		c.warn("%s has not run a pod of this cluster with %s yet: %s starts there only if the peer can pull the image",
 			c.to, strings.Join(untested, " and "), s)

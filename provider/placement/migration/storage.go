@@ -87,6 +87,7 @@ func (s *Storage) targetClass(pvc *corev1.PersistentVolumeClaim, to string, mapp
 	if mapped := cmp.Or(mapping[own], mapping[volumes.ClassOf(pvc)]); mapped != "" || to != placement.Home {
 		return mapped
 	}
+
 	class := find(s.Classes, own)
 	if own != "" && !isSpillwayClass(class) {
 		return own
@@ -94,6 +95,7 @@ func (s *Storage) targetClass(pvc *corev1.PersistentVolumeClaim, to string, mapp
 	if class != nil && class.Parameters[v1alpha1.KeyLocalClass] != "" {
 		return class.Parameters[v1alpha1.KeyLocalClass]
 	}
+
 	class = s.findClass(func(c *storagev1.StorageClass) bool {
 		return c.Annotations[volumes.AnnotationDefaultClass] == "true" && !isSpillwayClass(c)
 	})
@@ -116,5 +118,6 @@ func (s *Storage) formerClass(pvc *corev1.PersistentVolumeClaim, peer string) st
 			}
 		}
 	}
+
 	return class
 }

@@ -19,12 +19,15 @@ func TestAdvance_NoPods(t *testing.T) {
 	pods := x.w.Members
 	x.w.Replicas = 0
 	x.w.Members = nil
+
 	for range 1000 {
 		x.tick()
 	}
+
 	if s := x.m.Status; s.Phase != v1alpha1.MigrationMoving || s.Step != 1 || !strings.Contains(s.Message, "no pods now") {
 		t.Fatalf("without pods it is %s in step %d: %s", s.Phase, s.Step, s.Message)
 	}
+
 	x.w.Replicas = 4
 	x.w.Members = pods
 	x.until(t, v1alpha1.MigrationCompleted)
@@ -45,12 +48,14 @@ func TestAdvance_ProgressResetsTimeout(t *testing.T) {
 		}
 		x.w.Members[i].Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 	}
+
 	for i := range 8 {
 		slow(i)
 		if x.m.Status.Phase == v1alpha1.MigrationRollingBack {
 			t.Fatalf("rolls back after %d pods: %s", i, x.m.Status.Message)
 		}
 	}
+
 	x.until(t, v1alpha1.MigrationCompleted)
 	x = newFixture(8, 100)
 	x.m.Spec.StepTimeout = &metav1.Duration{Duration: 30 * time.Second}
@@ -89,6 +94,7 @@ func TestAdvance_NewerMigrationDeleted(t *testing.T) {
 	if got := x.m.Status.Message; !strings.Contains(got, "spillway migrate resume") {
 		t.Errorf("message = %q", got)
 	}
+
 	before := x.m.Status
 	x.tick()
 	if before.Message != x.m.Status.Message || x.m.Status.Phase != v1alpha1.MigrationPaused {
@@ -180,10 +186,12 @@ func TestAdvance_ReportsNotReadyReason(t *testing.T) {
 			}
 		}
 	}
+
 	const why = "is not Ready: ErrImagePull: shop:9 not found"
 	if got := x.m.Status.Message; !strings.Contains(got, why) {
 		t.Errorf("message = %q", got)
 	}
+
 	x.until(t, v1alpha1.MigrationRolledBack)
 	if got := x.m.Status.Message; !strings.Contains(got, why) {
 		t.Errorf("final message = %q", got)

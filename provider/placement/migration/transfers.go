@@ -53,6 +53,7 @@ func Locate(pvcs []*corev1.PersistentVolumeClaim, l volumes.Lister) map[string]V
 		if pvc.Spec.VolumeName == "" {
 			continue
 		}
+
 		v := Volume{UID: pvc.UID, Missing: true}
 		if pv, found := l.PV(pvc.Spec.VolumeName); found {
 			v.Place = pv.GetLabels()[v1alpha1.LabelPeer]
@@ -61,6 +62,7 @@ func Locate(pvcs []*corev1.PersistentVolumeClaim, l volumes.Lister) map[string]V
 		}
 		out[pvc.Name] = v
 	}
+
 	return out
 }
 
@@ -92,6 +94,7 @@ func (a *stateMachine) groupsOf(mw v1alpha1.MigratedWorkload) []pvcGroup {
 	if a.groups == nil {
 		a.groups = map[v1alpha1.WorkloadName][]pvcGroup{}
 	}
+
 	v := &a.view.Volumes
 	a.groups[mw.WorkloadName] = groupPVCs(w, v.Mounts[mw.WorkloadName], slices.Collect(maps.Keys(v.PVCs)))
 	return a.groups[mw.WorkloadName]
@@ -141,6 +144,7 @@ func (a *stateMachine) newMove(mw v1alpha1.MigratedWorkload, g pvcGroup, match f
 			move.spec.From = v.Place
 		}
 	}
+
 	return move
 }
 
@@ -165,6 +169,7 @@ func (a *stateMachine) forwardMoves(mw v1alpha1.MigratedWorkload, share int32) [
 			needed--
 		}
 	}
+
 	slices.Reverse(failing)
 	moves = append(failing, moves...)
 	if share >= 100 {
@@ -181,6 +186,7 @@ func (a *stateMachine) transferStepOf(mw v1alpha1.MigratedWorkload) transferStep
 	} else {
 		moves = a.forwardMoves(mw, a.status.Share)
 	}
+
 	running := a.findTransfer(mw, func(t *v1alpha1.VolumeTransfer) bool { return t.Status.Phase.IsInProgress() })
 	switch aborted := a.abortedTransfer(mw); {
 	case len(moves) == 0 && running == nil:
@@ -196,6 +202,7 @@ func (a *stateMachine) transferStepOf(mw v1alpha1.MigratedWorkload) transferStep
 		}
 		return transferStep{message: runningMessage(running)}
 	}
+
 	return a.startTransfer(mw, moves[0])
 }
 
@@ -211,6 +218,7 @@ func (a *stateMachine) startTransfer(mw v1alpha1.MigratedWorkload, move volumeMo
 	if why := sharedByReplicas(w, a.view.Volumes.Mounts[mw.WorkloadName]); why != "" {
 		return transferStep{reason: v1alpha1.ReasonTransferRefused, message: why}
 	}
+
 	// A way back must not wait for the pod whose failure is the reason for it.
 	_, ready := countReady(w, placement.Home)
 	if ready < w.Replicas && (!move.spec.IsWayBack() || move.isServing()) {
@@ -219,6 +227,7 @@ func (a *stateMachine) startTransfer(mw v1alpha1.MigratedWorkload, move volumeMo
 		}
 		return transferStep{}
 	}
+
 	t := a.newTransfer(mw, move.spec)
 	if a.findTransfer(mw, func(o *v1alpha1.VolumeTransfer) bool { return o.Name == t.Name }) != nil {
 		return transferStep{message: fmt.Sprintf("VolumeTransfer %s has completed, but the volume of %s is not %s", t.Name,
@@ -239,6 +248,7 @@ func (a *stateMachine) unavailablePeer(spec *v1alpha1.VolumeTransferSpec) string
 	if peer == placement.Home || (spec.Method == v1alpha1.TransferDiscardWrites && spec.To == placement.Home) {
 		return ""
 	}
+
 	ready := slices.Contains(a.view.Volumes.ReadyPeers, peer)
 	subject := listPVCs(pvcNames(spec.PVCs))
 	switch {
@@ -251,6 +261,7 @@ func (a *stateMachine) unavailablePeer(spec *v1alpha1.VolumeTransferSpec) string
 		return fmt.Sprintf("%s has the current data of %s, and is not Ready: wait for it; or, to give up all writes since the move, "+
 			"run spillway unpeer %[1]s --discard-volumes and then spillway migrate rollback --discard-writes", peer, subject)
 	}
+
 	return fmt.Sprintf("the transfer of %s waits for %s, which is not Ready", subject, peer)
 }
 
@@ -261,6 +272,7 @@ func (a *stateMachine) newTransfer(mw v1alpha1.MigratedWorkload, spec v1alpha1.V
 	for _, p := range spec.PVCs {
 		identity += "/" + string(p.UID)
 	}
+
 	hash := sha256.Sum256([]byte(identity))
 	prefix := strings.ReplaceAll(a.m.Name[:min(len(a.m.Name), maxNamePrefix)], ".", "-")
 	return &v1alpha1.VolumeTransfer{Spec: spec, ObjectMeta: metav1.ObjectMeta{
@@ -276,6 +288,7 @@ func (a *stateMachine) combinedTransferStep() transferStep {
 	if a.spec.Volumes == nil {
 		return out
 	}
+
 	for _, mw := range a.status.Workloads {
 		step := a.transferStepOf(mw)
 		if step.reason != "" {
@@ -284,6 +297,7 @@ func (a *stateMachine) combinedTransferStep() transferStep {
 		out.done = out.done && step.done
 		out.message = cmp.Or(out.message, step.message)
 	}
+
 	if why := a.orphanedVolumes(); out.done && why != "" {
 		return transferStep{reason: v1alpha1.ReasonTransferRefused, message: why}
 	}
@@ -305,6 +319,7 @@ func (a *stateMachine) failIfAborted() bool {
 			}
 		}
 	}
+
 	if first != nil {
 		a.fail(v1alpha1.ReasonTransferAborted, a.inStep(abortedMessage(first)))
 	}

@@ -49,6 +49,7 @@ func newStatefulFixture(t *testing.T, replicas, scaledDown int, steps ...int32) 
 		view: View{Gate: GateView{State: GateHolds},
 			Verdict: &Verdict{To: "west", Workloads: []Plan{{WorkloadName: name, Replicas: int32(replicas)}}}},
 	}
+
 	for i := range replicas + scaledDown {
 		x.addPVC(i, placement.Home)
 	}
@@ -87,6 +88,7 @@ func (x *statefulFixture) workload() placement.Workload {
 		}
 		w.Members = append(w.Members, placement.Member{Pod: pod, Place: place})
 	}
+
 	return w
 }
 
@@ -99,6 +101,7 @@ func (x *statefulFixture) observe() View {
 			view.Volumes.Transfers = append(view.Volumes.Transfers, t.DeepCopy())
 		}
 	}
+
 	if !x.away {
 		view.Volumes.ReadyPeers = []string{"west"}
 	}
@@ -132,6 +135,7 @@ func (x *statefulFixture) write(view View) {
 	for _, u := range update {
 		x.transfers[slices.IndexFunc(x.transfers, func(t *v1alpha1.VolumeTransfer) bool { return t.Name == u.Transfer.Name })].Spec = u.Spec
 	}
+
 	for _, t := range create {
 		if slices.ContainsFunc(x.transfers, func(o *v1alpha1.VolumeTransfer) bool { return o.Name == t.Name || o.Status.Phase.IsInProgress() }) {
 			x.t.Fatalf("transfer %s is a second one: %s", t.Name, x.history())
@@ -148,6 +152,7 @@ func (x *statefulFixture) runTransfers() {
 	for pvc := range x.starting {
 		x.starting[pvc]--
 	}
+
 	for _, t := range x.transfers {
 		before := t.Status.Phase
 		x.runTransfer(t)

@@ -26,6 +26,7 @@ func (a *stateMachine) backwardMoves(mw v1alpha1.MigratedWorkload) []volumeMove 
 		if len(move.spec.PVCs) == 0 || move.spec.To == to || slices.Contains(a.status.Unpeered, move.spec.To) {
 			continue
 		}
+
 		move.spec.Rollback = true
 		move.refusal = a.setRollbackMethod(mw, &move.spec)
 		switch {
@@ -37,6 +38,7 @@ func (a *stateMachine) backwardMoves(mw v1alpha1.MigratedWorkload) []volumeMove 
 			failing = append(failing, move)
 		}
 	}
+
 	slices.Reverse(serving)
 	return slices.Concat(failing, serving, scaledDown)
 }
@@ -80,6 +82,7 @@ func (a *stateMachine) setRollbackMethod(mw v1alpha1.MigratedWorkload, spec *v1a
 		spec.Reverts = forward.Name
 		spec.RequireUnused = true
 	}
+
 	return ""
 }
 
@@ -120,6 +123,7 @@ func (a *stateMachine) orphanedVolumes() string {
 	if !a.isRollingBack() {
 		return ""
 	}
+
 	var names []string
 	for _, t := range a.view.Volumes.Transfers {
 		if !a.isCommittedForward(t) || slices.Contains(a.status.Unpeered, t.Spec.From) {
@@ -131,9 +135,11 @@ func (a *stateMachine) orphanedVolumes() string {
 			}
 		}
 	}
+
 	if len(names) == 0 {
 		return ""
 	}
+
 	why := cmp.Or(a.view.TakenOver, "no workload of this Migration mounts it: restore the workload, or migrate the one that mounts it now")
 	return fmt.Sprintf("the data of %s is still %s, and %s", listPVCs(slices.Compact(slices.Sorted(slices.Values(names)))),
 		locative(placeOf(a.spec.To)), why)

@@ -39,6 +39,7 @@ func (a *stateMachine) mirrorTransfers() {
 	})
 	transfers = transfers[:min(len(transfers), maxMirroredTransfers)]
 	slices.SortFunc(transfers, compareAge)
+
 	a.status.Transfers = nil
 	for _, t := range transfers {
 		state := *t.Status.TransferState.DeepCopy()
@@ -108,9 +109,11 @@ func (a *stateMachine) leftBehindSuffix() string {
 			}
 		}
 	}
+
 	if len(names) == 0 {
 		return ""
 	}
+
 	suffix := fmt.Sprintf("; the data of %s is not %s", listPVCs(names), locative(placeOf(a.spec.To)))
 	if first.pod != nil {
 		suffix += fmt.Sprintf(", so pod %s runs %s", first.pod.Name, locative(first.spec.From))
@@ -129,17 +132,20 @@ func (a *stateMachine) rolledBackSuffix() string {
 			})...)
 		}
 	}
+
 	suffix := ""
 	slices.Sort(names)
 	if len(names) > 0 {
 		suffix = fmt.Sprintf("; the data of %s stays %s, because its source is no longer a peer", listPVCs(names), locative(placeOf(a.spec.To)))
 	}
+
 	var unmoved []string
 	for _, mw := range a.status.Workloads {
 		if mw.From == placeOf(a.spec.To) && mw.Replicas > 0 {
 			unmoved = append(unmoved, kindAndName(mw.WorkloadName))
 		}
 	}
+
 	if len(unmoved) > 0 {
 		suffix += fmt.Sprintf("; not moved, because this Migration found them %s already: %s", locative(placeOf(a.spec.To)),
 			strings.Join(unmoved[:min(len(unmoved), maxListedNames)], ", "))

@@ -35,6 +35,7 @@ func TestTransfers_ThereAndBack(t *testing.T) {
 		got[0].Phase != v1alpha1.TransferCompleted {
 		t.Errorf("status.transfers = %+v", got)
 	}
+
 	x.rollBack("")
 	x.until(rolledBack)
 	x.expect("2>west, 1>west, 0>west, 3>west, 2>home, 1>home, 0>home, 3>home")
@@ -55,6 +56,7 @@ func TestTransfers_ToHome(t *testing.T) {
 	x.view.Verdict.Workloads[0].From = "west"
 	x.until(completed)
 	x.expect("1>home, 0>home")
+
 	x.view.Unpeered = []string{"west"}
 	x.rollBack("")
 	x.until(rolledBack)
@@ -79,6 +81,7 @@ func TestTransfers_NamesAreRepeatable(t *testing.T) {
 	first, _ := Transfers(x.m, view, x.now)
 	again, _ := Transfers(x.m, view, x.now.Add(time.Minute))
 	x.m.UID = "recreated"
+
 	other, _ := Transfers(x.m, view, x.now)
 	if name := first[0].Name; name != again[0].Name || name == other[0].Name || len(validation.IsDNS1123Label(name)) > 0 {
 		t.Errorf("names are %s, %s, and %s for another Migration", name, again[0].Name, other[0].Name)
@@ -94,10 +97,12 @@ func TestTransfers_PauseAndLimitsArePassedOn(t *testing.T) {
 		s.Volumes.MaxDowntime = &metav1.Duration{Duration: time.Hour}
 		s.Volumes.BandwidthLimit = new(resource.MustParse("1Mi"))
 	})
+
 	x.run(3600)
 	if spec := x.transfers[0].Spec; !spec.Paused || spec.MaxDowntime == nil || spec.BandwidthLimit == nil {
 		t.Errorf("spec = %+v", spec)
 	}
+
 	x.copying = finishCopy
 	x.edit(func(s *v1alpha1.MigrationSpec) { s.Paused = false })
 	x.until(completed)
@@ -113,12 +118,14 @@ func TestTransfers_StepTimeout(t *testing.T) {
 	}
 	x.run(3600)
 	x.expectStatus(moving, reasonMoving, "the transfer of PVC data-db-0 to west is Copying")
+
 	x.copying = func(t *v1alpha1.VolumeTransfer) bool {
 		t.Status.Reason = "DowntimeTooLong"
 		t.Status.Message = "raise maxDowntime"
 		t.Status.Progress = &v1alpha1.TransferProgress{Round: int32(x.now.Unix() % 1000)}
 		return false
 	}
+
 	x.run(700)
 	x.expectStatus(paused, reasonStepFailed, "is Copying: raise maxDowntime")
 	x.expect("0>west Aborted")
@@ -133,6 +140,7 @@ func TestTransfers_AbortFailsTheStep(t *testing.T) {
 	if strings.Contains(x.m.Status.Message, "undoing") {
 		t.Errorf("the message repeats a step that has ended: %s", x.m.Status.Message)
 	}
+
 	x.copying = finishCopy
 	x.edit(func(*v1alpha1.MigrationSpec) {})
 	x.until(completed)
@@ -167,6 +175,7 @@ func TestTransfers_UncommittedAreAborted(t *testing.T) {
 			if x.m.Status.Phase == rolledBack {
 				t.Error("rolled back while the transfer may still commit")
 			}
+
 			x.run(60)
 			x.expect("0>west Aborted")
 		})
@@ -242,6 +251,7 @@ func TestTransfers_RollbackMethod(t *testing.T) {
 			t.Errorf("reverts %q", x.transfers[2].Spec.Reverts)
 		}
 	})
+
 	t.Run("is refused after a release, and the copy goes on", func(t *testing.T) {
 		x := copyingBack(t, "", true)
 		x.rollBack(v1alpha1.TransferOverwriteRetained)
@@ -249,12 +259,14 @@ func TestTransfers_RollbackMethod(t *testing.T) {
 		x.expectStatus(rollingBack, v1alpha1.ReasonTransferRefused, "were released: set rollbackMethod to Copy")
 		x.expect("0>west Released, 0>home Copying")
 	})
+
 	t.Run("stops overwriting when it changes", func(t *testing.T) {
 		x := copyingBack(t, v1alpha1.TransferOverwriteRetained, false)
 		x.rollBack(v1alpha1.TransferCopy)
 		x.run(10)
 		x.expect("0>west, 0>home OverwriteRetained Aborted, 0>home Copying")
 	})
+
 	t.Run("copies a new ordinal", func(t *testing.T) {
 		x := newStatefulFixture(t, 1, 0)
 		x.until(completed)
@@ -297,6 +309,7 @@ func TestTransfers_Release(t *testing.T) {
 		setRelease(x, true)
 		x.expect("1>west Released, 0>west Released, 1>home Released, 0>home Released")
 	})
+
 	t.Run("is withdrawn by a rollback while it waits", func(t *testing.T) {
 		x := newStatefulFixture(t, 1, 0)
 		x.until(completed)
@@ -375,6 +388,7 @@ func (x *statefulFixture) checkInvariants(ended *bool) {
 			x.t.Fatalf("%s with transfer %+v: %s", phase, t.Spec, x.history())
 		}
 	}
+
 	place, final := map[v1alpha1.MigrationPhase]string{completed: "west", rolledBack: placement.Home}[phase]
 	for name, v := range x.pvcs {
 		if final && (v.Missing || v.Place != place) {
@@ -395,6 +409,7 @@ func TestTransfers_WithFaults(t *testing.T) {
 			x.m.Spec.StepTimeout = &metav1.Duration{Duration: 20 * time.Second}
 			x.m.Spec.Volumes.RollbackMethod = v1alpha1.TransferDiscardWrites
 			x.m.Spec.OnFailure = []v1alpha1.FailureAction{v1alpha1.FailurePause, v1alpha1.FailureRollback}[r.IntN(2)]
+
 			for range r.IntN(200) {
 				if r.IntN(8) == 0 {
 					x.injectFault(r)
@@ -406,10 +421,12 @@ func TestTransfers_WithFaults(t *testing.T) {
 				x.checkInvariants(&ended)
 				x.runTransfers()
 			}
+
 			x.away = false
 			x.broken = ""
 			x.copying = finishCopy
 			x.view.Gate.State = GateHolds
+
 			for i := 0; i < 3 || (i < 500 && !isFinal(x.m.Status.Phase)); i++ {
 				if i%50 == 0 {
 					x.edit(func(s *v1alpha1.MigrationSpec) { s.Paused = false })
@@ -417,12 +434,14 @@ func TestTransfers_WithFaults(t *testing.T) {
 				x.tick()
 				x.checkInvariants(&ended)
 			}
+
 			outcomes[x.m.Status.Phase]++
 			if !slices.Contains([]v1alpha1.MigrationPhase{completed, rolledBack}, x.m.Status.Phase) {
 				t.Errorf("it is %s: %s; transfers: %s", x.m.Status.Phase, x.m.Status.Message, x.history())
 			}
 		})
 	}
+
 	if outcomes[completed] < 50 || outcomes[rolledBack] < 50 {
 		t.Errorf("outcomes = %v, want at least 50 of each", outcomes)
 	}

@@ -23,6 +23,7 @@ func Transfers(m *v1alpha1.Migration, view View, now time.Time) (create []*v1alp
 	if m.Spec.Volumes == nil {
 		return nil, nil
 	}
+
 	a := &stateMachine{m: m, spec: &m.Spec, status: m.Status, view: view, now: now}
 	for _, t := range view.Volumes.Transfers {
 		u := TransferUpdate{Transfer: t, Spec: a.desiredSpec(t)}
@@ -33,9 +34,11 @@ func Transfers(m *v1alpha1.Migration, view View, now time.Time) (create []*v1alp
 			update = append(update, u)
 		}
 	}
+
 	if (m.Status.Phase != v1alpha1.MigrationMoving && !a.isRollingBack()) || !a.hasPropagated() {
 		return nil, update
 	}
+
 	for _, mw := range m.Status.Workloads {
 		if t := a.transferStepOf(mw).create; t != nil {
 			create = append(create, t)
@@ -65,6 +68,7 @@ func (a *stateMachine) desiredSpec(t *v1alpha1.VolumeTransfer) v1alpha1.VolumeTr
 			spec.SkipChecks = a.spec.Volumes.SkipChecks
 		}
 	}
+
 	return spec
 }
 

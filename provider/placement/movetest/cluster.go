@@ -56,10 +56,12 @@ func New(t *testing.T, seed uint64, kind string, replicas int) *Cluster {
 	if kind == statefulSet {
 		c.MinReadyPods--
 	}
+
 	for c.ReadyAt(placement.Home) < replicas {
 		c.SyncController()
 		c.SyncKubelet()
 	}
+
 	c.Created = 0
 	return c
 }
@@ -76,6 +78,7 @@ func (c *Cluster) SyncController() {
 		}
 		return
 	}
+
 	var active []placement.Member
 	for i, m := range c.Pods {
 		matches := m.Labels["pod-template-hash"] == "1a"
@@ -87,10 +90,12 @@ func (c *Cluster) SyncController() {
 				}
 			})
 		}
+
 		if matches && m.DeletionTimestamp == nil {
 			active = append(active, c.Pods[i])
 		}
 	}
+
 	c.Refused = c.QuotaExceeded && len(active) < c.Replicas
 	for range c.Replicas - len(active) {
 		if c.QuotaExceeded {
@@ -98,6 +103,7 @@ func (c *Cluster) SyncController() {
 		}
 		c.create(fmt.Sprintf("web-%d", c.Serial), "1a")
 	}
+
 	c.Rand.Shuffle(len(active), func(i, j int) { active[i], active[j] = active[j], active[i] })
 	slices.SortStableFunc(active, func(a, b placement.Member) int { return deletionRank(a) - deletionRank(b) })
 	for _, m := range active[:max(0, len(active)-c.Replicas)] {
@@ -122,15 +128,18 @@ func (c *Cluster) create(name, hash string) {
 			atDestination++
 		}
 	}
+
 	if atDestination >= c.Share {
 		place = map[string]string{placement.Home: "west", "west": placement.Home}[c.To]
 	}
+
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(fmt.Sprintf("%s-%d", name, c.Serial)),
 		Labels: map[string]string{}}}
 	pod.OwnerReferences = []metav1.OwnerReference{{UID: "rs", Name: "web-1a", Controller: new(true)}}
 	if hash != "" {
 		pod.Labels["pod-template-hash"] = hash
 	}
+
 	c.Created++
 	c.Serial++
 	c.Pods = append(c.Pods, placement.Member{Pod: pod, Place: place})
@@ -141,6 +150,7 @@ func (c *Cluster) SyncKubelet() {
 	if len(c.Pods) == 0 {
 		return
 	}
+
 	i := c.Rand.IntN(len(c.Pods))
 	switch m := c.Pods[i]; {
 	case m.DeletionTimestamp != nil:
@@ -159,11 +169,13 @@ func (c *Cluster) apply(move placement.Move) {
 	if i < 0 || c.Pods[i].DeletionTimestamp != nil {
 		return
 	}
+
 	unchanged := placement.Ready(c.Pods[i].Pod) == placement.Ready(move.Pod) &&
 		c.Pods[i].Labels[v1alpha1.LabelMoving] == move.Pod.Labels[v1alpha1.LabelMoving]
 	if move.Kind == placement.Evict && !unchanged {
 		return
 	}
+
 	m := c.Pods[i]
 	switch move.Kind {
 	case placement.Evict:
@@ -175,6 +187,7 @@ func (c *Cluster) apply(move placement.Move) {
 		if m.Labels[v1alpha1.LabelMoving] == "" {
 			c.Moved[m.UID]++
 		}
+
 		c.Pods[i] = changeMember(m, func(p *corev1.Pod) {
 			p.Labels["pod-template-hash"] = move.Moving.Hash + placement.MovingSuffix
 			p.Labels[v1alpha1.LabelMoving] = "rs"
@@ -233,6 +246,7 @@ func (c *Cluster) Step(desired placement.DesiredPlacement) (done bool) {
 		if c.Refused {
 			w.Refused = "exceeded quota"
 		}
+
 		moves, done = placement.Next(w, desired, c.Now())
 		if len(moves) > 0 {
 			moves = moves[:c.Rand.IntN(len(moves)+1)]
@@ -240,6 +254,7 @@ func (c *Cluster) Step(desired placement.DesiredPlacement) (done bool) {
 		if c.Rand.IntN(2) == 0 { // the sweep, which does not know the desired placement
 			moves = append(moves, placement.CleanupMoves(w, c.Now())...)
 		}
+
 		for _, m := range moves {
 			if c.QuotaExceeded && m.Kind == placement.Release {
 				continue // the mover checks the quota first
@@ -248,6 +263,7 @@ func (c *Cluster) Step(desired placement.DesiredPlacement) (done bool) {
 			c.check()
 		}
 	}
+
 	c.check()
 	return done
 }
@@ -263,6 +279,7 @@ func (c *Cluster) check() {
 		}
 		names[m.Name] = true
 	}
+
 	if ready < c.MinReadyPods {
 		c.T.Fatalf("%d pods are Ready, want at least %d:\n%s", ready, c.MinReadyPods, c)
 	}

@@ -32,6 +32,7 @@ func New[T informer.Object](h *core.Home, cfg Config[T]) *Copier[T] {
 	if cfg.SecretNames != nil {
 		indexers[indexSecrets] = c.secretIndex
 	}
+
 	c.Local = informer.New(informer.Options[T]{
 		Name: string(cfg.Kind) + "s", ListWatch: cfg.ListWatch(h.Config.Client, "", cfg.TweakLocalList), Changed: c.OnLocalChange,
 		Indexers: indexers, Trim: c.trimLocal, PageSize: informer.UserPageSize,
@@ -72,6 +73,7 @@ func (c *Copier[T]) OnLocalChange(before, after T) {
 	if after == none {
 		c.home.Budget.Release(c.localKey(o))
 	}
+
 	relabeled := (before != none && c.hasDisabledLabel(before)) != (after != none && c.hasDisabledLabel(after))
 	loaded := before != none && core.IsStub(before) && (after == none || !core.IsStub(after))
 	secrets := c.secretsOf(before, after)
@@ -82,6 +84,7 @@ func (c *Copier[T]) OnLocalChange(before, after T) {
 		if !c.IsRelevant(p, o) {
 			return
 		}
+
 		k := p.KeyFor(c.Kind, o.GetNamespace(), o.GetName())
 		p.Changes.RecordChange(k, core.SideHome)
 		c.home.Queue.Add(k)
@@ -89,6 +92,7 @@ func (c *Copier[T]) OnLocalChange(before, after T) {
 			c.home.Queue.Add(p.KeyFor(core.KindSecret, o.GetNamespace(), name))
 		}
 	})
+
 	if c.OnChange != nil {
 		c.OnChange(before, after)
 	}
@@ -156,10 +160,12 @@ func (c *Copier[T]) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k c
 		in.Want, in.Skip, in.Err = c.Overrides.Desired(ns, local, in.Have)
 		return Sync(ctx, ns, k, in)
 	}
+
 	action := residency.Remove
 	if ok {
 		action = c.decide(ns.Pair, local)
 	}
+
 	if action != residency.Sync {
 		in.Skip = action == residency.Retain
 		if !in.Skip {
@@ -170,18 +176,21 @@ func (c *Copier[T]) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k c
 		}
 		return Sync(ctx, ns, k, in)
 	}
+
 	if !c.reserve(k, local) {
 		if syncErr := ns.BudgetError(k); ns.Pair.SetSyncError(k, syncErr) {
 			c.home.Config.Events.Event(local, corev1.EventTypeWarning, syncErr.Reason, syncErr.Message)
 		}
 		return core.RejectedRetryInterval, nil
 	}
+
 	if core.IsStub(local) {
 		return core.ReloadInterval, c.load(ctx, local)
 	}
 	if c.IsReady != nil && !c.IsReady(local) {
 		return time.Second / 10, nil
 	}
+
 	in.Local = local
 	in.Want = c.Translate(local, ns.Env())
 	return Sync(ctx, ns, k, in)

@@ -62,6 +62,7 @@ func (c *Copier[T]) copyCacheOptions(ns *core.RemoteNamespace) informer.Options[
 	if c.Overrides != nil {
 		indexers = maps.Clone(c.Overrides.CopyIndexers)
 	}
+
 	return informer.Options[T]{
 		Name: string(c.Kind) + "s in " + ns.Remote, Trim: c.TrimCopy,
 		ListWatch: c.ListWatch(ns.Pair.Config.Remote, ns.Remote, ns.OriginSelector(c.CopyLabels)), Indexers: indexers,

@@ -35,10 +35,12 @@ func (c *Copier[T]) trimLocal(o T) {
 	if core.IsStub(o) {
 		return
 	}
+
 	size := core.Cost(o)
 	if c.isNeeded(o) && c.home.Budget.Reserve(c.localKey(o), size) {
 		return
 	}
+
 	c.home.Budget.Release(c.localKey(o))
 	full := shallowCopy(o)
 	reflect.ValueOf(o).Elem().SetZero()
@@ -77,6 +79,7 @@ func (c *Copier[T]) reserve(copyKey core.Key, local T) bool {
 	if core.IsStub(local) {
 		c.home.Budget.Release(c.localKey(local))
 	}
+
 	return false
 }
 
@@ -93,6 +96,7 @@ func (c *Copier[T]) load(ctx context.Context, stub T) error {
 	if full.GetResourceVersion() == stub.GetResourceVersion() {
 		c.Local.Swap(stub, full)
 	}
+
 	return nil
 }
 

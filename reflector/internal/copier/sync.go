@@ -57,6 +57,7 @@ func Sync[T informer.Object](ctx context.Context, ns *core.RemoteNamespace, k co
 	if in.CarryOver != nil && in.Want != none && in.Have != none {
 		in.CarryOver(in.Want, in.Have, in.Local)
 	}
+
 	next := planObject(in)
 	if in.Want != none && in.Have != none && next != core.StepNone && in.isAdmissionResult(p.Expectations.AdmissionResult(k)) {
 		next = core.StepNone
@@ -69,11 +70,13 @@ func Sync[T informer.Object](ctx context.Context, ns *core.RemoteNamespace, k co
 	if in.Want == none {
 		p.Expectations.SetAdmissionResult(k, nil)
 	}
+
 	began := time.Now()
 	if next != core.StepNone {
 		defer p.ReportIfObjectSlow(k)()
 		err = in.write(ctx, ns, k, next)
 	}
+
 	p.RecordObjectStep(k, next, began, err)
 	if in.Err != nil {
 		return handleError(ns, k, in, in.Err)
@@ -82,6 +85,7 @@ func Sync[T informer.Object](ctx context.Context, ns *core.RemoteNamespace, k co
 		err = fmt.Errorf("%s %s %s/%s on %s: %w", next, k.Kind, k.Namespace, k.Name, p.Config.Node, err)
 		return handleError(ns, k, in, err)
 	}
+
 	p.SetSyncError(k, core.SyncError{})
 	return 0, nil
 }
@@ -93,6 +97,7 @@ func (in Input[T]) write(ctx context.Context, ns *core.RemoteNamespace, k core.K
 	p := ns.Pair
 	client := in.Client(ns.Pair.Config.Remote, ns.Remote)
 	sent := in.Want
+
 	switch next {
 	case core.StepCreate:
 		ns.Watch(in.Kind)
@@ -125,6 +130,7 @@ func (in Input[T]) write(ctx context.Context, ns *core.RemoteNamespace, k core.K
 	} else {
 		p.Expectations.SetAdmissionResult(k, nil)
 	}
+
 	return err
 }
 
@@ -151,6 +157,7 @@ func (in Input[T]) createWithPreference(ctx context.Context, client ObjectClient
 			return client.Create(ctx, twin, metav1.CreateOptions{FieldManager: core.FieldManager})
 		})
 	}
+
 	if pref := in.Preference; pref != nil {
 		preferred := in.Want.DeepCopyObject().(T)
 		switch now := time.Now(); {
@@ -163,6 +170,7 @@ func (in Input[T]) createWithPreference(ctx context.Context, client ObjectClient
 			if err == nil || unrelated {
 				return got, err
 			}
+
 			if reason == "" {
 				p.Expectations.Deny(pref.Scope(in.Local), now)
 				pref.Fallback(in.Want, in.Local)
@@ -171,6 +179,7 @@ func (in Input[T]) createWithPreference(ctx context.Context, client ObjectClient
 			}
 		}
 	}
+
 	return create(in.Want)
 }
 
@@ -182,6 +191,7 @@ func (in Input[T]) writeWithFallback(twin T, write func(T) (T, error)) (T, error
 	if len(in.OptionalFields) == 0 || !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.Status().Details == nil {
 		return got, err
 	}
+
 	reduced := twin.DeepCopyObject().(T)
 	dropped := false
 	for _, cause := range status.Status().Details.Causes {
@@ -190,6 +200,7 @@ func (in Input[T]) writeWithFallback(twin T, write func(T) (T, error)) (T, error
 			dropped = true
 		}
 	}
+
 	if !dropped {
 		return got, err
 	}
@@ -225,6 +236,7 @@ func handleError[T informer.Object](ns *core.RemoteNamespace, k core.Key, in Inp
 	if k.Kind == core.KindPVC && in.Want != none && in.Have != none {
 		syncErr.Message = fmt.Sprintf("%s does not update the PVC, whose volume stays usable: %s", p.Config.Node, ns.FailureMessage(err))
 	}
+
 	isNewError := report && p.SetSyncError(k, syncErr)
 	warnsOnObject := (in.CopyAll || in.Overrides != nil) && in.Local != none
 	if isNewError && warnsOnObject {

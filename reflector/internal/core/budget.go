@@ -94,12 +94,14 @@ func (b *ByteBudget) fitsLocked(k Key, size int) bool {
 		used = ns.used
 		delta = size - ns.objects[k]
 	}
+
 	within := func(used, limit int) bool {
 		if k.Kind == KindPod && b.limitsPods {
 			limit -= limit / 8 // leave capacity for the endpoints and Secrets of running pods
 		}
 		return used+delta <= limit
 	}
+
 	shared := used+delta <= b.guaranteed || ((k.Node == "" || within(b.nodes[k.Node], b.perNode)) && within(b.used, b.Total))
 	return delta <= 0 || (within(used, b.PerNamespace) && shared)
 }
@@ -153,10 +155,12 @@ func (b *ByteBudget) releaseLocked(k Key) {
 	if ns == nil {
 		return
 	}
+
 	b.chargeLocked(k, 0)
 	if b.nodes[k.Node] == 0 {
 		delete(b.nodes, k.Node)
 	}
+
 	delete(ns.objects, k)
 	if len(ns.objects) == 0 {
 		delete(b.namespaces, k.Namespace)
@@ -184,6 +188,7 @@ func NewRemoteCache[T informer.Object](ns *RemoteNamespace, k Kind, o informer.O
 			p.suspend()
 		}
 	}
+
 	o.Changed = func(before, after T) {
 		var none T
 		if after == none {
@@ -200,6 +205,7 @@ func (p *Pair) suspend() {
 	if p.suspended.Swap(true) {
 		return
 	}
+
 	p.Home.Config.Log.Error("watches of a peer are suspended", zap.String("peer", p.Config.Peer), zap.Error(p.Err()))
 	p.closeNamespaces(nil)
 	p.NotifyWantedChanged()

@@ -19,6 +19,7 @@ func TestSendBudget_SharedLimits(t *testing.T) {
 			t.Errorf("%d MiB go to %s", sent[node]>>20, node)
 		}
 	}
+
 	if b.used > memoryLimit()*9/16 {
 		t.Errorf("%d MiB are reserved in total", b.used>>20)
 	}

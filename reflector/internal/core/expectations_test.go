@@ -13,10 +13,12 @@ func TestExpectations_Create(t *testing.T) {
 	if e.IsCreatePending(k, at) {
 		t.Error("a create is pending before any was recorded")
 	}
+
 	e.ExpectCreate(k, at)
 	if !e.IsCreatePending(k, at.Add(time.Second)) || e.IsCreatePending(k, at.Add(ExpectationsTimeout)) {
 		t.Error("the create is not pending, or is pending for too long")
 	}
+
 	e.ClearCreate(k)
 	if e.IsCreatePending(k, at) {
 		t.Error("the create is pending after it was cleared")

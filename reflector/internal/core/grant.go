@@ -53,15 +53,18 @@ func unionOfGrants(a, b residency.Grant) residency.Grant {
 	case order < 0:
 		return b
 	}
+
 	all := map[string]bool{}
 	none := map[string]bool{}
 	maps.Copy(all, a.All)
 	for kind, set := range b.All {
 		all[kind] = all[kind] || set
 	}
+
 	for kind, set := range a.None {
 		none[kind] = set && b.None[kind]
 	}
+
 	a.All = all
 	a.None = none
 	a.Services = a.Services || b.Services
@@ -82,6 +85,7 @@ func permissiveness(g residency.Grant) int {
 	case certain:
 		return 2
 	}
+
 	return 1
 }
 
@@ -90,12 +94,14 @@ func (p *Pair) PodRefusal(local *corev1.Pod, rules PodRules) string {
 	if _, ok := local.Annotations[corev1.MirrorPodAnnotationKey]; ok {
 		return "static pods belong to the kubelet that created them"
 	}
+
 	g := p.Home.Grant(local.Namespace, local.Spec.NodeName)
 	disabled := p.Home.DisabledReference(local)
 	o := residency.Object{Kind: residency.Pod, Wanted: rules.Refusal == "", Disabled: disabled != "", HasVolume: rules.Exempt}
 	if residency.Decide(g, o) == residency.Sync {
 		return ""
 	}
+
 	return cmp.Or(rules.Refusal, g.Rule.Message, disabled,
 		"namespace "+local.Namespace+" is not open towards peer "+p.Config.Peer+": `spillway explain` says why")
 }
@@ -131,6 +137,7 @@ func (p *Pair) Decide(namespace, name string, o residency.Object) residency.Acti
 		o.InUse = (o.Present || p.needsNewObjects(namespace, k)) && p.HasRunningPods(namespace)
 		return residency.Decide(g, o)
 	}
+
 	reference := namespace + "/" + name
 	o.Wanted = p.Pods.Any(string(k), reference, p.isWanted)
 	o.HasVolume = g.Rule.Mistyped && p.Pods.Any(string(k), reference, func(pod *corev1.Pod) bool { return p.PodRules(pod).Exempt })
@@ -141,6 +148,7 @@ func (p *Pair) Decide(namespace, name string, o residency.Object) residency.Acti
 	if residency.Decide(g, o) == residency.Sync {
 		return residency.Sync
 	}
+
 	o.InUse = o.InUse || ((o.Present || k != KindToken) && p.Pods.Any(string(k), reference, p.IsRunning))
 	return residency.Decide(g, o)
 }
@@ -168,9 +176,11 @@ func (p *Pair) Grants() map[string]residency.Grant {
 			active = active || (g.Pods && g.Rule.Verdict != residency.Excluded && !g.Rule.Mistyped)
 		}
 	}
+
 	for namespace, g := range grants {
 		grants[namespace] = g.WithActive(active)
 	}
+
 	if p.inactive.Swap(!active) == active {
 		for _, ns := range p.SyncedNamespaces() {
 			ns.enqueueAll()

@@ -71,6 +71,7 @@ func (h *Home) Run(ctx context.Context) {
 			}
 		})
 	}
+
 	h.Queue.run(ctx)
 	wg.Wait()
 }
@@ -140,9 +141,11 @@ func WaitForAll(ctx context.Context, all ...<-chan struct{}) bool {
 func (h *Home) Pair(node string) *Pair {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
+
 	if p := h.pairs[node]; p != nil {
 		return p
 	}
+
 	for _, p := range h.pairs {
 		if p.Pods.HasNode(node) {
 			return p
@@ -226,9 +229,11 @@ func (h *Home) processNextItem(ctx context.Context, queue WorkQueue) bool {
 		return false
 	}
 	defer queue.Done(k)
+
 	if ctx.Err() != nil {
 		return true
 	}
+
 	after, err := h.Hooks.Reconcile(ctx, k)
 	switch {
 	case err != nil:
@@ -241,5 +246,6 @@ func (h *Home) processNextItem(ctx context.Context, queue WorkQueue) bool {
 	default:
 		queue.Forget(k)
 	}
+
 	return true
 }

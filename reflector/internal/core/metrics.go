@@ -66,6 +66,7 @@ func newPairMetrics(peer string) *PairMetrics {
 		m.Steps[s] = &StepCounters{steps.WithLabelValues(resultDone), steps.WithLabelValues(resultFailed),
 			steps.WithLabelValues(resultRefused), steps.WithLabelValues(resultDeferred)}
 	}
+
 	for _, k := range []Kind{KindPod, KindConfigMap, KindSecret, KindService, KindEndpointSlice, KindNetworkPolicy,
 		KindIngress, KindPDB, KindPVC} {
 		m.ToPeer[k] = reflectionDuration.WithLabelValues(peer, "to_peer", string(k))
@@ -96,6 +97,7 @@ func (p *Pair) RecordPodStep(k Key, next StepKind, start time.Time, err error) {
 		}
 		return
 	}
+
 	counts.Done.Inc()
 	switch next {
 	case StepCreate, StepPatch, StepDeleteTwin:
@@ -114,6 +116,7 @@ func (p *Pair) RecordObjectStep(k Key, next StepKind, start time.Time, err error
 			result = resultRefused
 		}
 	}
+
 	objectSteps.WithLabelValues(p.Metrics.peer, string(k.Kind), stepLabel(next), result).Inc()
 	switch {
 	case err != nil:
@@ -163,15 +166,18 @@ func (c *ChangeTracker) RecordChange(k Key, at Side) {
 func (c *ChangeTracker) BeginReconcile(k Key) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	seen, ok := c.pending[k]
 	if !ok {
 		return
 	}
+
 	for at, when := range seen.unread {
 		if seen.read[at].IsZero() {
 			seen.read[at] = when
 		}
 	}
+
 	seen.unread = [numSides]time.Time{}
 	c.pending[k] = seen
 }
@@ -187,6 +193,7 @@ func (c *ChangeTracker) observeWrite(k Key, at Side, start time.Time, latency pr
 		c.storeLocked(k, seen)
 	}
 	c.mu.Unlock()
+
 	if !start.IsZero() {
 		latency.Observe(time.Since(start).Seconds())
 	}

@@ -16,6 +16,7 @@ func TestChangeTracker(t *testing.T) {
 		n   int
 		sum time.Duration
 	}
+
 	for name, test := range map[string]struct {
 		steps func(c *ChangeTracker, write func())
 		want  timing
@@ -68,6 +69,7 @@ func TestChangeTracker(t *testing.T) {
 				if err := latency.Write(&m); err != nil {
 					t.Fatal(err)
 				}
+
 				got := timing{int(m.Histogram.GetSampleCount()), time.Duration(m.Histogram.GetSampleSum() * float64(time.Second))}
 				if got != test.want || len(c.pending) > 0 {
 					t.Errorf("%+v, want %+v; %d changes are kept", got, test.want, len(c.pending))
@@ -83,6 +85,7 @@ func BenchmarkMetrics(b *testing.B) {
 	b.Cleanup(func() { DeleteMetrics("bench") })
 	k := Key{"far", KindPod, "shop", "web"}
 	b.ReportAllocs()
+
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			p.Changes.RecordChange(k, SidePeer)

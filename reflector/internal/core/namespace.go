@@ -47,6 +47,7 @@ func newRemoteNamespace(p *Pair, local, remote string) *RemoteNamespace {
 			Changed: func(before, after *corev1.Pod) { p.Hooks.OnTwinChange(ns, before, after) },
 		}
 	})
+
 	ns.Copies = make(map[Kind]CopyCache, len(p.Home.Copiers))
 	for k, c := range p.Home.Copiers {
 		ns.Copies[k] = c.NewCopyCache(ns)
@@ -68,11 +69,13 @@ func (ns *RemoteNamespace) Env() translate.Env {
 		HomeAPI: state.HomeAPI, IngressClass: state.IngressClass, HostnameOverride: state.HostnameOverride,
 		DNS: translate.DNS{Nameservers: state.Nameservers, Domain: state.ClusterDomain},
 	}
+
 	env.InPeer = ns.Pair.Pods.HasNode
 	env.Virtual = func(node string) bool { return ns.Pair.Home.Pair(node) != nil }
 	for _, n := range state.Networks {
 		env.Networks = append(env.Networks, translate.View{Home: n.Range, Peer: n.As})
 	}
+
 	grant := ns.Pair.Grant(ns.Local)
 	if len(state.Networks) > 0 || state.HomeZones { // nothing else reads the label
 		env.NamespaceClosed = residency.Decide(grant, residency.Object{Kind: residency.Pod, Wanted: true}) == residency.Remove
@@ -80,24 +83,28 @@ func (ns *RemoteNamespace) Env() translate.Env {
 	if grant.None[string(residency.Token)] {
 		env.HomeAPI = netip.AddrPort{} // the API server is useless without tokens
 	}
+
 	if own := state.OwnAddresses; own != nil {
 		env.MapOwn = func(local netip.Addr) netip.Addr {
 			mapped, _ := own.Map(local)
 			return mapped
 		}
 	}
+
 	if peer := state.Addresses; peer != nil {
 		env.MapIP = func(remote netip.Addr) netip.Addr {
 			local, _ := peer.Map(remote) // an unmapped address is invalid, and is not shown
 			return local
 		}
 	}
+
 	env.OtherName = func(secret bool, name string) string {
 		if secret {
 			return ns.Copies[KindSecret].RemoteName(name)
 		}
 		return ns.Copies[KindConfigMap].RemoteName(name)
 	}
+
 	terms := state.Terms
 	env.Terms = translate.Terms{
 		PriorityClass: terms.PriorityClass, Nodes: terms.Nodes, Grace: terms.Grace, Taints: terms.Taints,
@@ -115,6 +122,7 @@ func (ns *RemoteNamespace) PodEnv(local *corev1.Pod) translate.Env {
 		rules := ns.Pair.PodRules(local)
 		return translate.MirrorImage(image, rules.PolicyMirrors, rules.PeeringMirrors)
 	}
+
 	pool := ns.Pair.Pool(env.NodeName)
 	env.NodeLabels = pool.NodeLabels
 	if pool.Name != "" {
@@ -142,6 +150,7 @@ func (ns *RemoteNamespace) TrackRunning(before, after *corev1.Pod) {
 	if wasRunning == running || !ns.HasSynced() {
 		return
 	}
+
 	open := residency.Decide(p.Grant(ns.Local), residency.Object{Kind: residency.Pod, Wanted: true}) == residency.Sync
 	if !open && running == p.HasRunningPods(ns.Local) {
 		ns.enqueueAll()
@@ -162,12 +171,14 @@ func (ns *RemoteNamespace) OnCopyChange(k Kind, o metav1.Object) {
 	if k == KindSecret && name != o.GetName() {
 		p.Home.Copiers[KindIngress].EnqueueLocal(ns) // an Ingress may reference the Secret by its fallback name
 	}
+
 	if k == KindToken {
 		if pod := p.TokenOwner(ns.Local, name); pod != nil {
 			p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
 		}
 		return
 	}
+
 	for _, pod := range p.ReferencingPods(k, ns.Local, name) {
 		if _, ok := ns.Twins.Get(ns.Remote, pod.Name); !ok {
 			p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
@@ -182,6 +193,7 @@ func (ns *RemoteNamespace) enqueueAll() {
 	for _, twin := range ns.Twins.List() {
 		queue.Add(ns.Pair.PodKey(ns.Local, twin.Name))
 	}
+
 	for k, copies := range ns.Copies {
 		for _, name := range copies.LocalNames() {
 			queue.Add(ns.Pair.KeyFor(KindOfCopy(k, name), ns.Local, name))

@@ -25,6 +25,7 @@ func HasStarted(local *corev1.Pod) bool {
 	if local.Status.Phase == corev1.PodRunning {
 		return true
 	}
+
 	for _, list := range [][]corev1.ContainerStatus{local.Status.InitContainerStatuses, local.Status.ContainerStatuses} {
 		for _, c := range list {
 			if c.ContainerID != "" {
@@ -112,6 +113,7 @@ func (p *Pair) ReferencingPods(k Kind, namespace, name string) []*corev1.Pod {
 	default:
 		return nil
 	}
+
 	return p.Pods.Index(string(k), namespace+"/"+name)
 }
 

@@ -50,6 +50,7 @@ func (c *PodCache) newWatch(node string) *nodeWatch {
 	if watchPods := p.Home.Config.WatchPods; watchPods != nil {
 		onChange, onSynced = watchPods(p.Config.Peer, node)
 	}
+
 	return &nodeWatch{node: node, onSynced: onSynced, stop: func() {}, Cache: informer.New(informer.Options[*corev1.Pod]{
 		Name: "pods on " + node,
 		ListWatch: informer.ListWatch(client, client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
@@ -93,6 +94,7 @@ func (c *PodCache) run(ctx context.Context) {
 		c.startLocked(w)
 	}
 	c.mu.Unlock()
+
 	<-ctx.Done()
 	c.mu.Lock()
 	c.ctx = nil
@@ -120,6 +122,7 @@ func (c *PodCache) startLocked(w *nodeWatch) {
 func (c *PodCache) updateWatches() (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	var watches []*nodeWatch
 	for _, w := range c.all() {
 		if c.pair.isListed(w.node) || w.Len() > 0 {
@@ -129,12 +132,14 @@ func (c *PodCache) updateWatches() (changed bool) {
 			changed = true
 		}
 	}
+
 	var added []*nodeWatch
 	for node := range c.pair.State().Pools {
 		if !c.HasNode(node) {
 			added = append(added, c.newWatch(node))
 		}
 	}
+
 	c.watches.Store(new(append(watches, added...))) // before the first event, whose handlers look the pod up
 	if c.ctx != nil {
 		for _, w := range added {

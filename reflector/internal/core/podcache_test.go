@@ -28,11 +28,13 @@ func BenchmarkRetainedBytes(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	env := translate.Env{Origin: "3f0c1a52-7d1e-4c0b-9a55-0d6c2f1e8b77", NodeName: "spillway-far", RemoteNamespace: "shop-1f2e",
 		HomeAPI: netip.MustParseAddrPort("10.96.0.1:443")}
 	var pods, twins, secrets [][]byte
 	pod := &corev1.Pod{}
 	managed := map[string][]metav1.ManagedFieldsEntry{}
+
 	encode := func(kind, role string, o encodable) []byte {
 		if managed[role] == nil {
 			managed[role] = managedFieldsOf(b, kind, o)
@@ -44,21 +46,25 @@ func BenchmarkRetainedBytes(b *testing.B) {
 		}
 		return data
 	}
+
 	for i := range count {
 		*pod = corev1.Pod{}
 		if err := yaml.UnmarshalStrict([]byte(strings.ReplaceAll(string(template), "XXXXX", fmt.Sprintf("%05d", i))), pod); err != nil {
 			b.Fatal(err)
 		}
+
 		twin := translate.Twin(pod, env)
 		twin.UID = pod.UID
 		twin.ResourceVersion = pod.ResourceVersion
 		twin.Spec.NodeName = "worker-1"
 		twin.Status = pod.Status
+
 		secret := translate.TokenSecret(pod, env, map[string]string{"token-0": strings.Repeat("t", 1200)}, strings.Repeat("c", 1100), time.Now())
 		pods = append(pods, encode("Pod", "pod", pod))
 		twins = append(twins, encode("Pod", "twin", twin))
 		secrets = append(secrets, encode("Secret", "secret", secret))
 	}
+
 	var c PodCache
 	b.Run("pod", func(b *testing.B) { reportRetained(b, pods, informer.WithDedup(informer.DropManagedFields)) })
 	b.Run("twin", func(b *testing.B) { reportRetained(b, twins, c.trimTwin) })
@@ -80,14 +86,17 @@ func managedFieldsOf(b *testing.B, kind string, o encodable) []metav1.ManagedFie
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	empty, err := scheme.Scheme.New(gvk)
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	sent := o.DeepCopyObject()
 	if pod, ok := sent.(*corev1.Pod); ok {
 		pod.Status = corev1.PodStatus{}
 	}
+
 	stored, err := manager.Update(empty, sent, FieldManager)
 	if err != nil || len(stored.(metav1.Object).GetManagedFields()) == 0 {
 		b.Fatalf("no managed fields: %v", err)
@@ -106,6 +115,7 @@ func reportRetained[T any, P interface {
 		runtime.ReadMemStats(&stats)
 		return float64(stats.HeapAlloc)
 	}
+
 	cached := make([]P, len(encoded))
 	before := liveHeap()
 	for b.Loop() {
@@ -117,6 +127,7 @@ func reportRetained[T any, P interface {
 			trim(cached[i])
 		}
 	}
+
 	b.ReportMetric((liveHeap()-before)/float64(len(encoded)), "retained-B/object")
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(encoded)), "ns/object")
 	runtime.KeepAlive(cached)

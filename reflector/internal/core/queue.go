@@ -54,6 +54,7 @@ func (qs *PerNodeQueues) run(ctx context.Context) {
 		qs.startLocked(node, q)
 	}
 	qs.mu.Unlock()
+
 	<-ctx.Done()
 	qs.mu.Lock()
 	for _, q := range qs.queues {
@@ -69,6 +70,7 @@ func (qs *PerNodeQueues) startLocked(node string, q WorkQueue) {
 	if node == "" {
 		n = homeWorkers
 	}
+
 	ctx := qs.ctx
 	for range n {
 		qs.wg.Go(func() {

@@ -88,11 +88,13 @@ func (c *RemoteCache[T]) dropWatch() { c.current.Store(nil) }
 func (c *RemoteCache[T]) isEmptyAtPeer(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
+
 	o := c.options()
 	list, err := cache.ToListerWatcherWithContext(o.ListWatch).ListWithContext(ctx, metav1.ListOptions{Limit: 1})
 	if err != nil {
 		return false, fmt.Errorf("list %s: %w", o.Name, err)
 	}
+
 	page, err := meta.ListAccessor(list)
 	if err != nil {
 		return false, fmt.Errorf("list %s: %w", o.Name, err)

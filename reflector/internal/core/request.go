@@ -53,6 +53,7 @@ func RejectionReason(err error) (reason string, rejected bool) {
 		apierrors.IsRequestEntityTooLargeError(err):
 		return v1alpha1.ReasonTwinRefused, true
 	}
+
 	return "", false
 }
 

@@ -17,9 +17,11 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 	if p.Pods.updateWatches() {
 		p.onNodesChange()
 	}
+
 	for _, namespace := range closed {
 		p.enqueueNamespace(namespace) // its pods no longer wait for the caches
 	}
+
 	namespacesChanged = p.openNamespaces(after.Namespaces) || len(closed) > 0
 	if after.Lost != before.Lost {
 		p.enqueueAllNow()
@@ -27,6 +29,7 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 	if before.Lost && !after.Lost {
 		loop.Trigger(p.reconnected)
 	}
+
 	networkChanged := !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.NodeIPs, after.NodeIPs) ||
 		len(before.Networks) != len(after.Networks) || before.HomeZones != after.HomeZones
 	offerChanged := before.Terms.Protection != after.Terms.Protection || !apiequality.Semantic.DeepEqual(before.Pools, after.Pools)
@@ -35,6 +38,7 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 			p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
 		}
 	}
+
 	affected := affectedKinds(before, &after)
 	for _, ns := range p.SyncedNamespaces() {
 		if before.HomeAPI != after.HomeAPI {
@@ -44,6 +48,7 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 			p.Home.Copiers[k].EnqueueLocal(ns)
 		}
 	}
+
 	return namespacesChanged
 }
 
@@ -74,6 +79,7 @@ func affectedKinds(before, after *State) (out []Kind) {
 	if ownChanged {
 		out = append(out, KindEndpointSlice)
 	}
+
 	cidrsChanged := !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.OwnPods, after.OwnPods) ||
 		!slices.Equal(before.Networks, after.Networks)
 	nameserversChanged := !slices.Equal(before.Nameservers, after.Nameservers) // policies that allow DNS must allow the nameservers
@@ -87,6 +93,7 @@ func affectedKinds(before, after *State) (out []Kind) {
 		!slices.Equal(before.Terms.BudgetPools, after.Terms.BudgetPools) {
 		out = append(out, KindPDB)
 	}
+
 	return out
 }
 
@@ -107,6 +114,7 @@ func (p *Pair) enqueueAllNow() {
 func (p *Pair) closeNamespaces(mapping map[string]string) (closed []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for local, ns := range p.namespaces {
 		if mapping[local] != ns.Remote {
 			ns.stop()
@@ -118,12 +126,14 @@ func (p *Pair) closeNamespaces(mapping map[string]string) (closed []string) {
 			closed = append(closed, local)
 		}
 	}
+
 	return closed
 }
 
 func (p *Pair) openNamespaces(mapping map[string]string) (opened bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for local, remote := range mapping {
 		if p.namespaces[local] == nil && !p.IsSuspended() {
 			ns := newRemoteNamespace(p, local, remote)
@@ -134,6 +144,7 @@ func (p *Pair) openNamespaces(mapping map[string]string) (opened bool) {
 			}
 		}
 	}
+
 	return opened
 }
 

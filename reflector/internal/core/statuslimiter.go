@@ -26,6 +26,7 @@ type statusWindow struct {
 func (l *StatusLimiter) Reserve(k Key, now time.Time) (wait time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	w := l.windows[k]
 	if now.Sub(w.start) >= time.Minute {
 		w = statusWindow{start: now}
@@ -36,6 +37,7 @@ func (l *StatusLimiter) Reserve(k Key, now time.Time) (wait time.Duration) {
 	if l.windows == nil {
 		l.windows = map[Key]statusWindow{}
 	}
+
 	w.writes++
 	l.windows[k] = w
 	return 0

@@ -20,6 +20,7 @@ func TestStatusLimiter_StatusesAreBounded(t *testing.T) {
 			writes++
 		}
 	}
+
 	if writes != 10*maxStatusWritesPerMinute || longest > time.Minute {
 		t.Errorf("%d writes in ten minutes, the longest wait was %s", writes, longest)
 	}

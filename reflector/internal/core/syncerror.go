@@ -28,6 +28,7 @@ func (p *Pair) SetSyncError(k Key, syncErr SyncError) (changed bool) {
 	if before == syncErr {
 		return false
 	}
+
 	for _, pod := range p.ReferencingPods(k.Kind, k.Namespace, k.Name) {
 		p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
 	}
@@ -46,6 +47,7 @@ func (ns *RemoteNamespace) ReferenceError(local *corev1.Pod) (found SyncError) {
 			found = syncErr
 		}
 	}
+
 	ForEachReference(local, check)
 	check(KindToken, translate.TokenSecretName(local.UID))
 	return found

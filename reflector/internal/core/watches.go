@@ -98,27 +98,32 @@ func (ns *RemoteNamespace) watchLocked(k Kind) *activeWatch {
 	if ns.ctx == nil {
 		return nil
 	}
+
 	p := ns.Pair
 	state := ns.kinds[k]
 	if state.watch != nil {
 		state.watch.usedAt = time.Now()
 		return state.watch
 	}
+
 	ctx, cancel := context.WithCancel(ns.ctx)
 	w := &activeWatch{stop: cancel, usedAt: time.Now()}
 	objects := state.source.newWatch(state.optional)
 	state.watch = w
+
 	p.wg.Go(func() {
 		objects.Run(ctx)
 		if objects.Len() > 0 {
 			ns.Watch(k) // an object arrived while the idle watch was being stopped
 		}
 	})
+
 	p.wg.Go(func() {
 		if WaitForAll(ctx, objects.Synced()) {
 			ns.markKnown(k, w)
 		}
 	})
+
 	p.Hooks.OnWatchStart(ctx, ns, k, &p.wg)
 	if k == KindPod {
 		ns.skipListQueue()
@@ -132,14 +137,17 @@ func (ns *RemoteNamespace) markKnown(k Kind, w *activeWatch) {
 	ns.kinds[k].known = true
 	all := true
 	awaited := false
+
 	for _, state := range ns.kinds {
 		all = all && state.known
 	}
+
 	if w != nil {
 		w.synced = true
 		awaited = w.awaited
 	}
 	ns.mu.Unlock()
+
 	first := all && !ns.synced.Swap(true)
 	p := ns.Pair
 	switch {
@@ -152,6 +160,7 @@ func (ns *RemoteNamespace) markKnown(k Kind, w *activeWatch) {
 	case awaited:
 		p.Home.Copiers[k].EnqueueLocal(ns)
 	}
+
 	if first && !ns.isWantedWithoutPods() {
 		ns.Pair.NotifyWantedChanged() // an empty tenant namespace may no longer be needed
 	}
@@ -209,6 +218,7 @@ func (ns *RemoteNamespace) listUntilSuccess(ctx context.Context, urgent <-chan s
 			p.Home.Config.Log.Warn("cannot list a tenant namespace; retrying", zap.String("peer", p.Config.Peer),
 				zap.String("namespace", ns.Local), zap.Error(err))
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -237,12 +247,14 @@ func (ns *RemoteNamespace) listUnwatched(ctx context.Context) error {
 	for i, k := range kinds {
 		wg.Go(func() { errs[i] = ns.list(ctx, k) })
 	}
+
 	wg.Wait()
 	for i, k := range kinds {
 		if errs[i] != nil && !ns.kinds[k].isUnavailable(errs[i]) {
 			return errs[i]
 		}
 	}
+
 	// The namespace's RoleBinding may have taken effect between two of the requests, so only a second denial counts.
 	for i, k := range kinds {
 		if errs[i] != nil {
@@ -253,6 +265,7 @@ func (ns *RemoteNamespace) listUnwatched(ctx context.Context) error {
 			ns.markKnown(k, nil)
 		}
 	}
+
 	err := errors.Join(errs...)
 	if err == nil {
 		ns.listedAt.Store(new(time.Now()))
@@ -299,19 +312,24 @@ func (ns *RemoteNamespace) stopIfIdle(ctx context.Context, k Kind) error {
 		ns.Watch(k)
 		return nil
 	}
+
 	ns.mu.Lock()
 	w := state.watch
 	usedAt := w.usedAt
 	ns.mu.Unlock()
+
 	if time.Since(usedAt) < WatchIdleTimeout {
 		return nil
 	}
+
 	// The watch may be broken, and have missed an object.
 	if empty, err := state.source.isEmptyAtPeer(ctx); !empty && !state.isUnavailable(err) {
 		return err
 	}
+
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
+
 	if w.usedAt.Equal(usedAt) && (w.synced || !w.awaited) && state.source.Len() == 0 {
 		w.stop()
 		state.watch = nil
@@ -338,6 +356,7 @@ func (ns *RemoteNamespace) checkWatches(ctx context.Context, staleBefore time.Ti
 func (p *Pair) runWatchChecks(ctx context.Context) {
 	ticker := time.NewTicker(WatchCheckInterval)
 	defer ticker.Stop()
+
 	var staleBefore time.Time
 	for {
 		select {
@@ -350,6 +369,7 @@ func (p *Pair) runWatchChecks(ctx context.Context) {
 				staleBefore = due
 			}
 		}
+
 		for _, ns := range p.SyncedNamespaces() {
 			if p.IsLost() || ctx.Err() != nil || ns.closed.Load() {
 				continue

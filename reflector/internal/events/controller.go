@@ -97,12 +97,15 @@ func (c *Controller) processNextItem(ctx context.Context) bool {
 		return false
 	}
 	defer c.queue.Done(k)
+
 	c.mu.Lock()
 	event, ok := c.pending[k]
 	c.mu.Unlock()
+
 	if !ok {
 		return true
 	}
+
 	requeueAfter, done, err := c.reconcile(ctx, k, event)
 	switch {
 	case err != nil && !isPermanent(err):
@@ -119,6 +122,7 @@ func (c *Controller) processNextItem(ctx context.Context) bool {
 		}
 		c.mu.Unlock()
 	}
+
 	return true
 }
 
@@ -135,20 +139,24 @@ func (c *Controller) reconcile(ctx context.Context, k core.Key, event pendingEve
 	if p == nil {
 		return 0, true, nil
 	}
+
 	ns := p.Namespace(k.Namespace)
 	if ns == nil {
 		return 0, true, nil
 	}
+
 	now := time.Now()
 	want, known := c.translateEvent(ns, event.event)
 	if !known {
 		wait := !ns.HasSynced() || !p.Pods.HasSynced() || now.Sub(event.receivedAt) < TwinWaitTimeout
 		return time.Second, !wait, nil
 	}
+
 	c.recordFindings(ns, event.event)
 	if want == nil {
 		return 0, true, nil
 	}
+
 	next, requeueAfter := c.plan(want, now)
 	done = next == eventNone && requeueAfter == 0
 	if next != eventNone {
@@ -159,6 +167,7 @@ func (c *Controller) reconcile(ctx context.Context, k core.Key, event pendingEve
 	if !c.exists(p, want.InvolvedObject) {
 		c.Forget(want.InvolvedObject.UID) // the object was deleted during this step
 	}
+
 	return requeueAfter, done, err
 }
 
@@ -169,6 +178,7 @@ func (c *Controller) recordFindings(ns *core.RemoteNamespace, e *corev1.Event) {
 	if !ok || twin.UID != e.InvolvedObject.UID {
 		return
 	}
+
 	_, at := translate.EventSeen(e)
 	changed := p.SandboxFailures.Set(twin, translate.SandboxFailure(e, twin), at.Time)
 	if (twin.Spec.NodeName == "" && p.ScaleUps.Set(twin, string(autoscaler.ScaleUpOf(e)), at.Time)) || changed {
@@ -272,6 +282,7 @@ func (c *Controller) apply(ctx context.Context, want *corev1.Event, next eventSt
 	default:
 		return fmt.Errorf("%s event %s/%s: %w", next, want.Namespace, want.Name, err)
 	}
+
 	c.record(want, rec)
 	return nil
 }

@@ -78,9 +78,11 @@ func (h *eventHistory) plan(want *corev1.Event, startedAt, now time.Time) (next 
 	case want.Count <= have.count && !want.LastTimestamp.After(have.lastTimestamp):
 		return eventNone, 0
 	}
+
 	if left := have.writtenAt.Add(minPatchInterval).Sub(now); left > 0 {
 		return eventNone, left
 	}
+
 	// Another Event of the peer may map to the same name and have a higher count. The count never decreases.
 	want.Count = max(want.Count, have.count)
 	if want.LastTimestamp.Time.Before(have.lastTimestamp) {

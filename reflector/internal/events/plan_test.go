@@ -43,6 +43,7 @@ func TestPlanEvent(t *testing.T) {
 			if row.record != (eventRecord{}) {
 				pod.events["web.1"] = row.record
 			}
+
 			want := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Name: "web.1"}, Count: row.count, LastTimestamp: row.last}
 			next, requeueAfter := pod.plan(want, start, now)
 			if next != row.next || requeueAfter != row.requeueAfter {

@@ -39,6 +39,7 @@ func (c *Controller) OnWatchStart(ctx context.Context, ns *core.RemoteNamespace,
 func (c *Controller) watchPodEvents(ctx context.Context, ns *core.RemoteNamespace) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	w := &watcher{restartNormal: make(chan struct{}, 1)}
 	w.start = func() { wg.Go(func() { c.watchNormalEvents(ctx, ns, w) }) }
 	c.mu.Lock()
@@ -46,12 +47,15 @@ func (c *Controller) watchPodEvents(ctx context.Context, ns *core.RemoteNamespac
 		c.watchers[ns] = w
 	}
 	c.mu.Unlock()
+
 	for _, pod := range ns.Pair.Pods.Index(cache.NamespaceIndex, ns.Local) {
 		c.requestNormalEvents(ns, nil, pod)
 	}
+
 	c.watch(ctx, ns, "events", unusualPodEvents)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.watchers[ns] == w {
 		delete(c.watchers, ns)
 	}
@@ -108,8 +112,10 @@ func (c *Controller) requestNormalEvents(ns *core.RemoteNamespace, before, after
 	if !translate.WantsAllEvents(after) {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch w := c.watchers[ns]; {
 	case w == nil:
 	case !w.requested:

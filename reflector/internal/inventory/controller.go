@@ -47,11 +47,13 @@ func (c *Controller) Run(ctx context.Context) {
 			return
 		case <-time.After(inventoryInterval):
 		}
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-p.InventoryStale():
 		}
+
 		namespaces := p.AllNamespaces()
 		starting := time.Since(startedAt) < inventorySyncTimeout &&
 			slices.ContainsFunc(namespaces, func(ns *core.RemoteNamespace) bool { return !ns.HasSynced() })
@@ -60,10 +62,12 @@ func (c *Controller) Run(ctx context.Context) {
 			p.MarkInventoryStale()
 			continue
 		}
+
 		inventory := &residency.Inventory{ChangedAt: metav1.Now()}
 		for _, ns := range namespaces {
 			inventory.Namespaces = append(inventory.Namespaces, count(ns))
 		}
+
 		slices.SortFunc(inventory.Namespaces, func(a, b residency.NamespaceInventory) int { return cmp.Compare(a.Namespace, b.Namespace) })
 		if before := c.last.Load(); before == nil || !reflect.DeepEqual(before.Namespaces, inventory.Namespaces) {
 			c.last.Store(inventory)
@@ -78,16 +82,19 @@ func count(ns *core.RemoteNamespace) residency.NamespaceInventory {
 	for _, twin := range ns.Twins.List() {
 		names[core.KindPod] = append(names[core.KindPod], twin.Name)
 	}
+
 	for k, copies := range ns.Copies {
 		for _, name := range copies.LocalNames() {
 			names[core.KindOfCopy(k, name)] = append(names[core.KindOfCopy(k, name)], name)
 		}
 	}
+
 	out := residency.NamespaceInventory{Namespace: ns.Local, RemoteNamespace: ns.Remote}
 	rule := ns.Pair.Grant(ns.Local).Rule
 	if rule.Verdict == residency.Invalid {
 		out.Violations = append(out.Violations, violation(core.Kind(residency.Namespace), []string{ns.Local}, rule.Message))
 	}
+
 	for _, k := range slices.Sorted(maps.Keys(names)) {
 		if out.Objects == nil {
 			out.Objects = map[residency.Kind]int{}
@@ -99,6 +106,7 @@ func count(ns *core.RemoteNamespace) residency.NamespaceInventory {
 			out.Violations = append(out.Violations, violation(k, disabled, residency.DisabledInUse))
 		}
 	}
+
 	return out
 }
 

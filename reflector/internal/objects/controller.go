@@ -78,10 +78,12 @@ func (c *Controller) HasKey(namespace string) func(secret bool, name, key string
 			o, ok := c.secrets.Local.Get(namespace, name)
 			return ok && o.Data[key] != nil
 		}
+
 		o, ok := c.configMaps.Local.Get(namespace, name)
 		if !ok {
 			return false
 		}
+
 		_, has := o.Data[key]
 		return has
 	}

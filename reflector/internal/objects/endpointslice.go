@@ -56,6 +56,7 @@ func customEndpointsOn(slice *discoveryv1.EndpointSlice, matches func(node strin
 	if !translate.CustomEndpoints(slice) || slice.Labels[v1alpha1.LabelOrigin] != "" {
 		return nil
 	}
+
 	var out []netip.Addr
 	for _, e := range slice.Endpoints {
 		if e.NodeName == nil || !matches(*e.NodeName) {
@@ -67,6 +68,7 @@ func customEndpointsOn(slice *discoveryv1.EndpointSlice, matches func(node strin
 			}
 		}
 	}
+
 	return out
 }
 
@@ -77,6 +79,7 @@ func externalAddresses(slice *discoveryv1.EndpointSlice) []netip.Addr {
 		slice.Labels[v1alpha1.LabelExchange] != "" || translate.IsAPIServerSlice(slice) {
 		return nil
 	}
+
 	var out []netip.Addr
 	for _, e := range slice.Endpoints {
 		for _, text := range e.Addresses {
@@ -106,6 +109,7 @@ func (c *Controller) ExternalEndpoints() (addresses []netip.Addr, known bool) {
 	if !c.home.HasBaseSynced() {
 		return nil, false
 	}
+
 	if !c.home.HasSynced() {
 		if slices.ContainsFunc(c.home.Namespaces.List(), c.home.IsOpen) {
 			c.home.RequestWatches()
@@ -115,6 +119,7 @@ func (c *Controller) ExternalEndpoints() (addresses []netip.Addr, known bool) {
 			return nil, c.externalReported.Load()
 		}
 	}
+
 	c.externalReported.Store(true)
 	var out []netip.Addr
 	for _, slice := range c.endpointSlices.Local.Index(indexExternalEndpoints, "") {
@@ -126,6 +131,7 @@ func (c *Controller) ExternalEndpoints() (addresses []netip.Addr, known bool) {
 			out = append(out, customEndpointsOn(slice, func(node string) bool { return c.home.Pair(node) != nil })...)
 		}
 	}
+
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out), true
 }

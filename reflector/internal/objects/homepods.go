@@ -89,6 +89,7 @@ func (c *Controller) podAddresses(namespace string, selector labels.Selector) []
 			}
 		}
 	}
+
 	return out
 }
 

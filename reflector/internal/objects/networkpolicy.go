@@ -150,6 +150,7 @@ func views(p *core.Pair) []translate.View {
 			out = append(out, translate.View{Home: a.As, Peer: a.Range})
 		}
 	}
+
 	return out
 }
 
@@ -159,6 +160,7 @@ func (c *Controller) policyEnv(ns *core.RemoteNamespace, env *translate.Env) {
 	env.Views = func() []translate.View { return views(ns.Pair) }
 	env.HomePods = c.podAddresses
 	env.Namespaces = c.selectNamespaces
+
 	env.TenantNamespace = func(local string) (string, bool) {
 		if other := ns.Pair.Namespace(local); other != nil {
 			return other.Remote, true

@@ -71,12 +71,14 @@ func (b *pdbTracker) desired(ns *core.RemoteNamespace,
 	if !isIgnoredBudget(&local.Status, ns.Pair.State().Terms.Protection) {
 		want = translate.Budget(local, minAvailable(&local.Status, local.Generation, countHealthyPods(ns.Pair, local)), ns.Env())
 	}
+
 	k := ns.Pair.KeyFor(core.KindPDB, local.Namespace, local.Name)
 	if have == nil || (want != nil && want.Spec.MinAvailable.IntValue() >= have.Spec.MinAvailable.IntValue()) ||
 		b.decreasingFor(k, time.Now()) >= DecreaseDelay {
 		b.forget(k)
 		return want, false, nil
 	}
+
 	b.home.Queue.AddAfter(k, DecreaseDelay)
 	return nil, true, nil
 }
@@ -103,6 +105,7 @@ func countHealthyPods(p *core.Pair, budget *policyv1.PodDisruptionBudget) int32 
 	if err != nil {
 		return 0
 	}
+
 	var n int32
 	pools := p.State().Terms.BudgetPools
 	for _, pod := range p.Pods.Index(cache.NamespaceIndex, budget.Namespace) {
@@ -114,6 +117,7 @@ func countHealthyPods(p *core.Pair, budget *policyv1.PodDisruptionBudget) int32 
 			n++
 		}
 	}
+
 	return n
 }
 

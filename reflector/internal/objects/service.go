@@ -76,10 +76,12 @@ func guessServiceCIDR(local *corev1.Service) string {
 		bitsIPv4 = 16
 		bitsIPv6 = 108
 	)
+
 	a, err := netip.ParseAddr(local.Spec.ClusterIP)
 	if err != nil {
 		return ""
 	}
+
 	bits := bitsIPv4
 	if a.Is6() {
 		bits = bitsIPv6

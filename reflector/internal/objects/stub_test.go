@@ -19,9 +19,11 @@ func TestStubs_KeepDependencies(t *testing.T) {
 			Annotations: map[string]string{"nginx.ingress.kubernetes.io/auth-secret": "users"}},
 		Spec: networkingv1.IngressSpec{TLS: []networkingv1.IngressTLS{{SecretName: "tls"}}},
 	})
+
 	if got := translate.IngressSecrets(&ingress); !slices.Equal(got, []string{"tls", "users"}) {
 		t.Errorf("the Ingress references the Secrets %v", got)
 	}
+
 	var slice discoveryv1.EndpointSlice
 	endpointSliceConfig().Summarize(&slice,
 		&discoveryv1.EndpointSlice{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{

@@ -38,6 +38,7 @@ func planTokens(local *corev1.Pod, have *corev1.Secret, enabled bool, now time.T
 	case have.DeletionTimestamp != nil:
 		return core.StepNone, 0
 	}
+
 	if left := translate.RenewAt(have).Sub(now); left > 0 {
 		return core.StepNone, left
 	}
@@ -50,14 +51,17 @@ func (c *Controller) ReconcileToken(ctx context.Context, ns *core.RemoteNamespac
 	if k.Name == tokenCleanupName {
 		return c.cleanUpTokens(ctx, ns)
 	}
+
 	p := ns.Pair
 	local := p.TokenOwner(k.Namespace, k.Name)
 	have, _ := c.secrets.CopiesIn(ns).Get(ns.Remote, k.Name)
 	podDeleted := local == nil
+
 	action := p.Decide(k.Namespace, k.Name, residency.Object{Kind: residency.Token, Present: have != nil})
 	if action == residency.Remove && local != nil && !p.IsRunning(local) {
 		local = nil
 	}
+
 	next, requeueAfter := planTokens(local, have, action == residency.Sync && translate.CanDeliverTokens(ns.Env()), time.Now())
 	client := p.Config.Remote.CoreV1().Secrets(ns.Remote)
 	if next != core.StepCreate && next != core.StepPatch {
@@ -65,6 +69,7 @@ func (c *Controller) ReconcileToken(ctx context.Context, ns *core.RemoteNamespac
 	} else if p.Expectations.IsCreatePending(k, time.Now()) {
 		return core.ExpectationsTimeout, nil
 	}
+
 	var err error
 	switch next {
 	case core.StepNone:
@@ -89,6 +94,7 @@ func (c *Controller) ReconcileToken(ctx context.Context, ns *core.RemoteNamespac
 		}
 		return 0, fmt.Errorf("%s secret %s/%s on %s: %w", next, ns.Remote, k.Name, p.Config.Node, err)
 	}
+
 	p.SetSyncError(k, core.SyncError{})
 	return 0, nil // the watch event of this write requeues the key
 }
@@ -99,11 +105,13 @@ func (c *Controller) writeTokens(ctx context.Context, ns *core.RemoteNamespace, 
 	if err != nil {
 		return err
 	}
+
 	client := ns.Pair.Config.Remote.CoreV1().Secrets(ns.Remote)
 	if have == nil {
 		_, err = client.Create(ctx, want, metav1.CreateOptions{FieldManager: core.FieldManager})
 		return err
 	}
+
 	want.UID = have.UID
 	want.ResourceVersion = have.ResourceVersion
 	_, err = client.Update(ctx, want, metav1.UpdateOptions{FieldManager: core.FieldManager})
@@ -116,6 +124,7 @@ func (c *Controller) requestTokens(ctx context.Context, ns *core.RemoteNamespace
 	if !ok {
 		return nil, fmt.Errorf("ConfigMap %s/%s not found", local.Namespace, RootCAConfigMap)
 	}
+
 	tokens := map[string]string{}
 	renewAt := time.Now().Add(rootCARefreshInterval)
 	for _, t := range translate.Tokens(&local.Spec) {
@@ -126,6 +135,7 @@ func (c *Controller) requestTokens(ctx context.Context, ns *core.RemoteNamespace
 		if t.Audience != "" {
 			request.Spec.Audiences = []string{t.Audience}
 		}
+
 		now := time.Now()
 		got, err := c.home.Config.Client.CoreV1().ServiceAccounts(local.Namespace).CreateToken(ctx,
 			local.Spec.ServiceAccountName, request, metav1.CreateOptions{})
@@ -133,6 +143,7 @@ func (c *Controller) requestTokens(ctx context.Context, ns *core.RemoteNamespace
 			return nil, fmt.Errorf("request a token of ServiceAccount %s/%s for pod %s: %w", local.Namespace,
 				local.Spec.ServiceAccountName, local.Name, err)
 		}
+
 		tokens[t.Key] = got.Status.Token
 		// Renew at half of the lifetime, so that the other half covers an outage of the controller or of the peer's API
 		// server.
@@ -140,5 +151,6 @@ func (c *Controller) requestTokens(ctx context.Context, ns *core.RemoteNamespace
 			renewAt = at
 		}
 	}
+
 	return translate.TokenSecret(local, ns.Env(), tokens, roots.Data["ca.crt"], renewAt), nil
 }

@@ -53,9 +53,11 @@ func (c *Controller) cleanUpTokens(ctx context.Context, ns *core.RemoteNamespace
 			uids = append(uids, s.Labels[v1alpha1.LabelTokenOwner])
 		}
 	}
+
 	if len(uids) == 0 {
 		return 0, nil
 	}
+
 	for batch := range slices.Chunk(uids, tokenBatchSize) {
 		// The API server lists from its watch cache. What a stale cache misses is deleted after the requeue.
 		list := metav1.ListOptions{ResourceVersion: "0"}
@@ -73,5 +75,6 @@ func (c *Controller) cleanUpTokens(ctx context.Context, ns *core.RemoteNamespace
 			return 0, fmt.Errorf("delete %d token Secrets in %s on %s: %w", len(batch), ns.Remote, p.Config.Node, err)
 		}
 	}
+
 	return tokenCleanupDelay, nil
 }

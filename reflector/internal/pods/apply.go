@@ -34,16 +34,19 @@ func (c *Controller) apply(ctx context.Context, ns *core.RemoteNamespace, local,
 		c.pair.RecordPodStep(c.keyOf(ns, local, twin), next.kind, start, err)
 		return err
 	}
+
 	k := c.pair.PodKey(local.Namespace, local.Name)
 	current := newAppliedStep(next, local, twin, now)
 	if c.history.isDuplicate(k, current) {
 		c.home.Queue.AddAfter(k, core.ExpectationsTimeout)
 		return nil
 	}
+
 	// The deletion of a pod drops its history, possibly after this reconcile has read the pod.
 	if _, exists := c.pair.Pods.Get(k.Namespace, k.Name); !exists && next.kind == core.StepEvict {
 		return nil
 	}
+
 	err := c.execute(c.traceStepStart(ctx, next, local), ns, local, twin, next)
 	c.pair.RecordPodStep(k, next.kind, start, err)
 	if err == nil {
@@ -77,6 +80,7 @@ func (c *Controller) execute(ctx context.Context, ns *core.RemoteNamespace, loca
 			return err
 		}
 	}
+
 	switch next.kind {
 	case core.StepCreate:
 		defer c.reportIfSlow(ctx, local)()
@@ -100,6 +104,7 @@ func (c *Controller) execute(ctx context.Context, ns *core.RemoteNamespace, loca
 		}
 		return c.deleteLocal(ctx, local)
 	}
+
 	return nil
 }
 
@@ -110,6 +115,7 @@ func (c *Controller) createTwin(ctx context.Context, ns *core.RemoteNamespace, l
 		if err := c.checkEssentialFields(ctx, pod); err != nil {
 			return err
 		}
+
 		if next.markUsed != nil { // a twin that the peer refuses uses no volume
 			_, err := c.pair.Config.Remote.CoreV1().Pods(pod.Namespace).Create(ctx, pod,
 				metav1.CreateOptions{FieldManager: core.FieldManager, DryRun: []string{metav1.DryRunAll}})
@@ -120,6 +126,7 @@ func (c *Controller) createTwin(ctx context.Context, ns *core.RemoteNamespace, l
 				return err
 			}
 		}
+
 		sent = pod
 		stored, err = c.pair.Config.Remote.CoreV1().Pods(pod.Namespace).Create(ctx, pod,
 			metav1.CreateOptions{FieldManager: core.FieldManager})
@@ -133,12 +140,14 @@ func (c *Controller) createTwin(ctx context.Context, ns *core.RemoteNamespace, l
 	if err != nil {
 		return fmt.Errorf("create pod %s/%s on %s: %w", twin.Namespace, twin.Name, c.pair.Config.Node, err)
 	}
+
 	c.reportDroppedFields(ns, local, sent, stored)
 	c.checkEventsAnnotation(local)
 	if message := c.twinDeletion(local.UID).message; message != "" {
 		c.home.Config.Events.Eventf(local, corev1.EventTypeNormal, reasonTwinRecreated,
 			"%s terminated this pod and has recreated it: %s", local.Spec.NodeName, message)
 	}
+
 	c.forgetTwinDeleted(local.UID)
 	return nil
 }
@@ -173,6 +182,7 @@ func (c *Controller) patchTwin(ctx context.Context, local, twin *corev1.Pod, nex
 	case err != nil:
 		return fmt.Errorf("patch pod %s/%s on %s: %w", twin.Namespace, twin.Name, c.pair.Config.Node, err)
 	}
+
 	if next.subresource != translate.SubresourceEphemeralContainers {
 		c.recordAdmissionChanges(ctx, local, stored, next.subresource)
 	}
@@ -207,6 +217,7 @@ func (c *Controller) deleteTwin(ctx context.Context, twin *corev1.Pod, next step
 	if next.ifUnchanged {
 		preconditions.ResourceVersion = &twin.ResourceVersion
 	}
+
 	err := c.pair.Config.Remote.CoreV1().Pods(twin.Namespace).Delete(ctx, twin.Name, metav1.DeleteOptions{
 		GracePeriodSeconds: &seconds, Preconditions: preconditions,
 	})

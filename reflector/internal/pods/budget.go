@@ -59,10 +59,12 @@ func podStub(pod *corev1.Pod, size int) corev1.Pod {
 		},
 		Status: pod.Status,
 	}
+
 	stub.SetSelfLink(strconv.Itoa(size))
 	if len(pod.Labels) <= maxStubLabels {
 		stub.Labels = pod.Labels
 	}
+
 	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
 		truncate := func(text string) string {
 			return strings.Clone(text[:min(len(text), validation.DNS1123SubdomainMaxLength)])
@@ -72,6 +74,7 @@ func podStub(pod *corev1.Pod, size int) corev1.Pod {
 				UID: types.UID(truncate(string(owner.UID))), Controller: new(true)},
 		}
 	}
+
 	for _, c := range pod.Spec.Containers[:min(len(pod.Spec.Containers), maxStubContainers)] {
 		stub.Spec.Containers = append(stub.Spec.Containers, corev1.Container{Name: c.Name})
 	}
@@ -105,6 +108,7 @@ func (c *Controller) loadPod(ctx context.Context, stub *corev1.Pod) error {
 	if full.ResourceVersion == stub.ResourceVersion {
 		c.pair.Pods.Swap(stub, full)
 	}
+
 	return nil
 }
 

@@ -90,6 +90,7 @@ func (c *Controller) OnPodChange(before, after *corev1.Pod) {
 	if after == nil {
 		c.home.Budget.Release(core.LocalPodKey(before))
 	}
+
 	if before == nil {
 		c.pair.EnqueueReferences(after)
 		c.traces.begin(after)
@@ -97,6 +98,7 @@ func (c *Controller) OnPodChange(before, after *corev1.Pod) {
 		len(before.Spec.EphemeralContainers) != len(after.Spec.EphemeralContainers)) {
 		c.pair.EnqueueReferences(after) // a different policy may select the pod now
 	}
+
 	k := c.pair.PodKey(pod.Namespace, pod.Name)
 	c.pair.Changes.RecordChange(k, core.SideHome)
 	c.home.Queue.Add(k)
@@ -110,6 +112,7 @@ func (c *Controller) OnTwinChange(ns *core.RemoteNamespace, before, after *corev
 	if before != nil && (after == nil || before.UID != after.UID) {
 		c.recordTwinDeleted(ns.Local, before)
 	}
+
 	ns.TrackRunning(before, after)
 	queue := c.home.Queue
 	k := c.pair.PodKey(ns.Local, cmp.Or(after, before).Name)
@@ -121,6 +124,7 @@ func (c *Controller) OnTwinChange(ns *core.RemoteNamespace, before, after *corev
 		queue.AddAfter(k, statusDebounce)
 		return
 	}
+
 	queue.Add(k)
 	if after == nil {
 		c.pair.NotifyWantedChanged()
@@ -137,6 +141,7 @@ func (c *Controller) recordTwinDeleted(namespace string, twin *corev1.Pod) {
 	if local, ok := c.pair.Pods.Get(namespace, twin.Name); !ok || local.UID != uid {
 		return
 	}
+
 	deletion := twinDeletion{message: "it no longer exists at the provider"}
 	if isTerminating(twin) {
 		cause := translate.DeletionCause(twin, namespace)
@@ -145,6 +150,7 @@ func (c *Controller) recordTwinDeleted(namespace string, twin *corev1.Pod) {
 			deletion.cause = &cause
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.deletedTwins[uid] = deletion

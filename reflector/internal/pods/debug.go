@@ -23,6 +23,7 @@ func (c *Controller) addEphemeralContainer(ctx context.Context, local, twin *cor
 	if err := json.Unmarshal(patch, &added); err != nil {
 		return fmt.Errorf("decode ephemeral container: %w", err)
 	}
+
 	return c.writeWithSCCFallback(local.Namespace, &added, func(pod *corev1.Pod) error {
 		body, err := json.Marshal(map[string]any{"spec": map[string]any{"ephemeralContainers": pod.Spec.EphemeralContainers}})
 		if err != nil {
@@ -41,10 +42,12 @@ func (c *Controller) retryWithoutCapabilities(ctx context.Context, local, twin *
 	if !apierrors.IsForbidden(rejection) || !strings.Contains(rejection.Error(), "PodSecurity") {
 		return rejection
 	}
+
 	restricted, dropped, err := translate.DropDebugCapabilities(patch)
 	if err != nil {
 		return err
 	}
+
 	if len(dropped) > 0 {
 		if _, err := c.sendPatch(ctx, twin, restricted, translate.SubresourceEphemeralContainers); err == nil {
 			c.home.Config.Events.Event(local, corev1.EventTypeWarning, reasonDebugRestricted, fmt.Sprintf(
@@ -53,5 +56,6 @@ func (c *Controller) retryWithoutCapabilities(ctx context.Context, local, twin *
 			return nil
 		}
 	}
+
 	return fmt.Errorf("%w: try kubectl debug --profile=restricted", rejection)
 }

@@ -47,8 +47,10 @@ func (d *disruptedOwners) record(pod *corev1.Pod, now time.Time) {
 	if owner == nil || isJobPod(pod) { // a Job would count another eviction as a failure
 		return
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.last == nil {
 		d.last = map[types.UID]time.Time{}
 	}
@@ -92,6 +94,7 @@ func planDisruption(local *corev1.Pod, cause corev1.PodCondition, env planEnv) s
 		s.message = message
 		return s
 	}
+
 	s := planStatus(local, translate.StatusWithCondition(local, cause, now))
 	s.kind = core.StepEvict
 	s.force = true

@@ -40,10 +40,12 @@ func (c *Controller) reportDroppedFields(ns *core.RemoteNamespace, local, sent, 
 		cfg.Events.Eventf(local, corev1.EventTypeWarning, reasonFieldsUnsupported,
 			"%s does not support %s: if the pod depends on that, exclude it from its OffloadPolicy", node, joinFields(paths))
 	}
+
 	template, hasTemplate := templateOf(local)
 	if hasTemplate && c.intact.has(template, time.Now()) {
 		return
 	}
+
 	paths, err := translate.PrunedFields(&sent.Spec, &stored.Spec)
 	if hasTemplate && err == nil && len(paths) == 0 {
 		c.intact.set(template, time.Now().Add(intactTTL))
@@ -65,6 +67,7 @@ func (c *Controller) checkEssentialFields(ctx context.Context, twin *corev1.Pod)
 	if essential.Len() == 0 {
 		return nil
 	}
+
 	opts := metav1.CreateOptions{FieldManager: core.FieldManager, DryRun: []string{metav1.DryRunAll}}
 	stored, err := c.pair.Config.Remote.CoreV1().Pods(twin.Namespace).Create(ctx, twin, opts)
 	if err != nil {

@@ -43,6 +43,7 @@ type podTimers struct {
 func (t *podTimers) observe(pod types.UID, inState bool, now time.Time) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	since, known := t.since[pod]
 	switch {
 	case !inState:
@@ -54,6 +55,7 @@ func (t *podTimers) observe(pod types.UID, inState bool, now time.Time) time.Tim
 		t.since[pod] = now
 		since = now
 	}
+
 	return since
 }
 
@@ -99,6 +101,7 @@ func (c *Controller) evictIn(local, twin *corev1.Pod, env planEnv) time.Duration
 	case !displaced:
 		return 0
 	}
+
 	timeout := RescheduleTimeout
 	if twin != nil { // an autoscaler may add a node for it
 		timeout += c.pair.Pool(local.Spec.NodeName).StartsWithin
@@ -142,6 +145,7 @@ func (c *Controller) evict(ctx context.Context, local *corev1.Pod, next step) er
 			return err
 		}
 	}
+
 	if next.force {
 		c.disrupted.record(local, serverclock.Home.Now())
 		remove = func() error {
@@ -149,6 +153,7 @@ func (c *Controller) evict(ctx context.Context, local *corev1.Pod, next step) er
 				metav1.DeleteOptions{Preconditions: preconditions})
 		}
 	}
+
 	err := remove()
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 		return nil
@@ -156,6 +161,7 @@ func (c *Controller) evict(ctx context.Context, local *corev1.Pod, next step) er
 	if err != nil {
 		return fmt.Errorf("evict pod %s/%s: %w", local.Namespace, local.Name, err)
 	}
+
 	c.home.Config.Events.Event(local, corev1.EventTypeWarning, next.reason, next.message)
 	return nil
 }

@@ -82,6 +82,7 @@ func TestDisruptedOwners(t *testing.T) {
 		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(now.Add(created)),
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: apiVersion, Kind: kind, UID: types.UID(kind), Controller: new(true)}}}}
 	}
+
 	var d disruptedOwners
 	d.record(podOf("ReplicaSet", -time.Hour), now)
 	d.record(podOf("Job", -time.Hour), now)

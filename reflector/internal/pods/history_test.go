@@ -17,10 +17,12 @@ func TestWriteHistory_Duplicate(t *testing.T) {
 	at := time.Unix(1000, 0)
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u", ResourceVersion: "7"}}
 	newer := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u", ResourceVersion: "8"}}
+
 	next := step{kind: core.StepPatch, patch: []byte(`{"a":1}`)}
 	if h.isDuplicate(k, newAppliedStep(next, pod, nil, at)) {
 		t.Error("nothing was done yet")
 	}
+
 	h.recordStep(k, newAppliedStep(next, pod, nil, at))
 	for name, row := range map[string]struct {
 		k    core.Key
@@ -42,6 +44,7 @@ func TestWriteHistory_Duplicate(t *testing.T) {
 			}
 		})
 	}
+
 	h.forget(k)
 	if h.isDuplicate(k, newAppliedStep(next, pod, nil, at)) {
 		t.Error("the step of a deleted pod is still recorded")
@@ -62,10 +65,12 @@ func TestWriteHistory_Rejection(t *testing.T) {
 	if got := h.rejectionWait(k, other, at); got != 0 {
 		t.Errorf("a changed one waits %s", got)
 	}
+
 	h.recordRejection(k, nil, at)
 	if h.rejectionWait(k, twin, at) != 0 {
 		t.Error("it waits after the rejection was cleared")
 	}
+
 	patch := step{kind: core.StepPatch, patch: []byte("1")}
 	status := step{kind: core.StepPatch, patch: []byte("1"), subresource: "resize"}
 	h.recordPatch(k, patch, at)

@@ -30,6 +30,7 @@ func holdPatch(local *corev1.Pod) ([]byte, error) {
 		}
 		held = append(held, t)
 	}
+
 	if len(held) == len(local.Spec.Tolerations) {
 		return nil, nil
 	}

@@ -34,6 +34,7 @@ func TestHoldPatch_CancelsEvictionAndLeavesTwinUnchanged(t *testing.T) {
 			} else if err := json.Unmarshal(patch, &held); err != nil {
 				t.Fatal(err)
 			}
+
 			after := LocalPod(func(pod *corev1.Pod) { pod.Spec.Tolerations = held.Spec.Tolerations })
 			if first := after.Spec.Tolerations[0]; first != notReady(nil) {
 				t.Errorf("the first toleration is %v, want an unlimited one", first)

@@ -33,6 +33,7 @@ func planIdle(local *corev1.Pod, now time.Time) step {
 	case podstatus.IsTerminal(local):
 		return step{kind: core.StepNone}
 	}
+
 	message := "pods of DaemonSets run on real nodes only: nothing runs here, and the pod counts as Ready so that rollouts continue"
 	if owner := metav1.GetControllerOfNoCopy(local); owner != nil {
 		message += fmt.Sprintf("; to avoid this pod, let DaemonSet %s select nodes without the label type=virtual-kubelet", owner.Name)

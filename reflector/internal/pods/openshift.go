@@ -20,10 +20,12 @@ func (c *Controller) writeWithSCCFallback(namespace string, pod *corev1.Pod, wri
 	if !isSCCRejection(err) {
 		return err
 	}
+
 	ns, ok := c.home.Namespaces.Get("", namespace)
 	if !ok {
 		return err
 	}
+
 	pod = pod.DeepCopy()
 	if translate.ClearAllocatedLevel(&pod.Spec, ns) {
 		err = write(pod)

@@ -144,12 +144,14 @@ func planDeleting(local, twin *corev1.Pod, env planEnv) step {
 		}
 		return planDeleteLocal(local, !env.sawTwinDeleted, env.apiNow())
 	}
+
 	if twin.DeletionTimestamp != nil && podstatus.IsTerminal(twin) {
 		if final := planFinalStatus(local, translate.PodStatus(local, twin, env.Env)); final.kind != core.StepNone {
 			return final
 		}
 		return planDeleteLocal(local, false, env.apiNow())
 	}
+
 	grace := remainingGrace(local, env.apiNow())
 	if twin.DeletionTimestamp == nil || isGraceShortened(local, twin) {
 		return step{kind: core.StepDeleteTwin, gracePeriod: grace}
@@ -236,6 +238,7 @@ func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 	if env.refusal != "" {
 		return planNotOffloaded(local, core.ReasonNotAllowed, env.refusal, env.apiNow())
 	}
+
 	if env.peerLost {
 		return planPeerLost(local)
 	}
@@ -249,6 +252,7 @@ func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 	if env.waitFor != "" {
 		return step{kind: core.StepNone}
 	}
+
 	twin := translate.Twin(local, env.Env)
 	if core.HasStarted(local) || env.sawTwinDeleted || env.isReplacement {
 		twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
@@ -261,6 +265,7 @@ func planWithTwin(local, twin *corev1.Pod, env planEnv) step {
 	if env.peerLost {
 		return planPeerLost(local)
 	}
+
 	if isTerminating(twin) {
 		// The exit of its containers does not apply to the local pod, unless they had already completed.
 		switch {
@@ -274,6 +279,7 @@ func planWithTwin(local, twin *corev1.Pod, env planEnv) step {
 	} else if patch != nil {
 		return step{kind: core.StepPatch, patch: patch, subresource: subresource}
 	}
+
 	env.Now = env.apiNow()
 	status := translate.PodStatus(local, twin, env.Env)
 	s := planStatus(local, status)

@@ -46,31 +46,37 @@ func runPlan(t *testing.T, rows map[string]planRow) {
 			if row.env != nil {
 				row.env(&env)
 			}
+
 			localBefore := row.local.DeepCopy()
 			twinBefore := row.twin.DeepCopy()
 			got := plan(row.local, row.twin, env)
 			if got.err != nil {
 				t.Fatal(got.err)
 			}
+
 			if stripped := row.twin.DeepCopy(); stripped != nil {
 				translate.StripTwin(stripped)
 				if diff := cmp.Diff(got, plan(row.local, stripped, env), cmp.AllowUnexported(step{})); diff != "" {
 					t.Errorf("step (-whole twin +cached twin):\n%s", diff)
 				}
 			}
+
 			if diff := cmp.Diff(row.want, got.summary()); diff != "" {
 				t.Errorf("step (-want +got):\n%s\npatch %s", diff, got.patch)
 			}
+
 			for _, part := range row.patchHas {
 				if !strings.Contains(string(got.patch), part) {
 					t.Errorf("the patch lacks %s: %s", part, got.patch)
 				}
 			}
+
 			for _, part := range row.patchLacks {
 				if strings.Contains(string(got.patch), part) {
 					t.Errorf("the patch has %s: %s", part, got.patch)
 				}
 			}
+
 			if (got.kind == core.StepCreate) != (got.twin != nil) {
 				t.Errorf("step %s with twin %v", got.kind, got.twin)
 			}
@@ -332,6 +338,7 @@ func BenchmarkPlan(b *testing.B) {
 	twin.Spec.NodeName = "remote-1"
 	twin.Status = ReadyStatus()
 	b.ReportAllocs()
+
 	for b.Loop() {
 		if s := plan(local, twin, env); s.kind != core.StepSetStatus {
 			b.Fatal(s.kind)

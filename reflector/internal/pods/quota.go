@@ -36,6 +36,7 @@ type quotaWaiters struct {
 func (q *quotaWaiters) add(k core.Key) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if q.retries > 0 {
 		q.retries--
 		delete(q.waiting, k)
@@ -44,6 +45,7 @@ func (q *quotaWaiters) add(k core.Key) time.Duration {
 	if q.waiting == nil {
 		q.waiting = map[core.Key]bool{}
 	}
+
 	q.waiting[k] = true
 	return core.RejectedRetryInterval
 }
@@ -105,6 +107,7 @@ func (c *Controller) OnOffersChange(before, after map[string]corev1.ResourceList
 		if c.quota.isEmpty() || !hasGrown(before[node], offer) {
 			continue
 		}
+
 		var admitted, waiting []*corev1.Pod
 		pods, _ := c.pair.Pods.ListOn(node)
 		for _, pod := range pods {
@@ -114,6 +117,7 @@ func (c *Controller) OnOffersChange(before, after map[string]corev1.ResourceList
 				waiting = append(waiting, pod)
 			}
 		}
+
 		for _, pod := range fitIntoOffer(offer, admitted, waiting) {
 			k := c.pair.PodKey(pod.Namespace, pod.Name)
 			c.quota.forget(k)
@@ -139,6 +143,7 @@ func fitIntoOffer(offer corev1.ResourceList, admitted, waiting []*corev1.Pod) (f
 	for _, pod := range admitted {
 		left, _ = subtractPod(left, pod)
 	}
+
 	slices.SortFunc(waiting, func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
 	for _, pod := range waiting {
 		if rest, fits := subtractPod(left, pod); fits {
@@ -162,5 +167,6 @@ func subtractPod(resources corev1.ResourceList, pod *corev1.Pod) (rest corev1.Re
 			fits = fits && q.Sign() >= 0
 		}
 	}
+
 	return rest, fits
 }

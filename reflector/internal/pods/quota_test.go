@@ -15,6 +15,7 @@ func TestQuotaWaiters(t *testing.T) {
 			t.Errorf("pod %d is retried after %s although no quota was released", i, wait)
 		}
 	}
+
 	next, ok := r.release()
 	if !ok {
 		t.Fatal("no pod is retried after quota was released")
@@ -25,19 +26,24 @@ func TestQuotaWaiters(t *testing.T) {
 	if wait := r.add(next); wait != core.RejectedRetryInterval {
 		t.Errorf("another pod has used the quota: the next retry is after %s", wait)
 	}
+
 	for range 10 {
 		r.release()
 	}
+
 	if next, ok := r.release(); ok {
 		t.Errorf("%v still waits", next)
 	}
+
 	quick := 0
 	for range 1000 {
 		r.release()
 	}
+
 	for r.add(pod(0)) == quotaRetryInterval {
 		quick++
 	}
+
 	if quick > maxQuotaRetries {
 		t.Errorf("%d early retries have accumulated", quick)
 	}

@@ -29,14 +29,17 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 	case core.IsStub(local) && c.reservePod(local, core.StubCost(local)):
 		return core.ReloadInterval, c.loadPod(ctx, local)
 	}
+
 	ns := c.pair.Namespace(k.Namespace)
 	if ns == nil || !watchTwins(ns, local) || !ns.HasSynced() {
 		return c.reconcileWithoutNamespace(ctx, local)
 	}
+
 	twin, _ := ns.Twins.Get(ns.Remote, k.Name)
 	if local != nil && twin != nil && core.IsStub(local) && core.OriginUID(twin) == local.UID {
 		return core.ReloadInterval, nil
 	}
+
 	env := c.podEnv(ns, local, twin)
 	next, requeueAfter := c.planPod(ns, k, local, twin, env)
 	if next.err != nil {
@@ -51,6 +54,7 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 		c.pair.Metrics.Steps[next.kind].Deferred.Inc()
 		return core.Earliest(wait, requeueAfter), nil
 	}
+
 	if env.peerLost && next.needsPeer() {
 		c.pair.Metrics.Steps[next.kind].Deferred.Inc()
 		return requeueAfter, nil // Pair.Set requeues the key when the peer is back
@@ -59,10 +63,12 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 		c.pair.Changes.Discard(k)
 	}
 	defer c.forgetIfDeleted(k)
+
 	if next.kind == core.StepCreate {
 		wait, err := c.applyCreate(ctx, ns, local, next, env.now)
 		return core.Earliest(wait, requeueAfter), err
 	}
+
 	err := c.apply(ctx, ns, local, twin, next)
 	if err == nil {
 		c.history.recordPatch(k, next, env.now)
@@ -73,6 +79,7 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 		c.home.Config.Events.Event(local, corev1.EventTypeWarning, reason, fmt.Sprintf("%s: %s", local.Spec.NodeName, ns.PeerMessage(err)))
 		return statusDebounce, nil // the status must not wait for the rejected patch
 	}
+
 	return 0, err
 }
 
@@ -99,6 +106,7 @@ func (c *Controller) applyCreate(ctx context.Context, ns *core.RemoteNamespace, 
 	if err := c.apply(ctx, ns, local, nil, next); err != nil {
 		return c.handleCreateError(ctx, ns, local, next.twin, err)
 	}
+
 	ns.WatchSynced(core.KindPod) // requeues the pod, because a twin that is deleted before the first list causes no event
 	k := c.pair.PodKey(local.Namespace, local.Name)
 	c.history.recordRejection(k, nil, now)
@@ -117,6 +125,7 @@ func (c *Controller) planPod(ns *core.RemoteNamespace, k core.Key, local, twin *
 		env.syncErr = ns.BudgetError(k)
 		requeueAfter = core.Earliest(requeueAfter, core.RejectedRetryInterval)
 	}
+
 	next = plan(local, twin, env)
 	for c.history.wasPatchSent(k, next, env.now) {
 		env.Skip = append(env.Skip, next.subresource)
@@ -153,11 +162,13 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 	if local == nil {
 		return env
 	}
+
 	env.Env = ns.PodEnv(local)
 	if twin != nil {
 		env.SandboxFailure = c.pair.SandboxFailures.Get(twin)
 		env.ScaleUp = c.pair.ScaleUps.Get(twin)
 	}
+
 	deletion := c.twinDeletion(local.UID)
 	env.sawTwinDeleted = deletion.message != ""
 	env.deletionCause = deletion.cause
@@ -171,9 +182,11 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 		env.recreateIn = c.recreateIn(local, rules, env.now)
 		env.refusal = c.pair.PodRefusal(local, rules)
 	}
+
 	if twin != nil {
 		return env
 	}
+
 	env.waitFor = c.missingReference(ns, local)
 	env.syncErr = ns.ReferenceError(local)
 	env.HasKey = c.objects.HasKey(local.Namespace)
@@ -185,6 +198,7 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 	if env.waitFor == "" && isMissingTokens(ns, local) {
 		env.waitFor = "its tokens"
 	}
+
 	return env
 }
 
@@ -225,6 +239,7 @@ func (c *Controller) reconcileWithoutNamespace(ctx context.Context, local *corev
 	if podstatus.IsTerminal(local) {
 		return 0, nil
 	}
+
 	now := time.Now()
 	rules := c.pair.PodRules(local)
 	recreateIn := c.recreateIn(local, rules, now)
@@ -238,12 +253,14 @@ func (c *Controller) reconcileWithoutNamespace(ctx context.Context, local *corev
 	case core.HasStarted(local):
 		return 0, nil
 	}
+
 	if message := c.pair.PodRefusal(local, rules); message != "" {
 		return 0, c.apply(ctx, nil, local, nil, planNotOffloaded(local, core.ReasonNotAllowed, message, serverclock.Home.Now()))
 	}
 	if wait := c.namespaceWaitLeft(local, now); wait > 0 {
 		return wait, nil
 	}
+
 	message := fmt.Sprintf("%s: there is no tenant namespace for the pods of %s yet: `spillway status` says why",
 		local.Spec.NodeName, local.Namespace)
 	return 0, c.apply(ctx, nil, local, nil, planNotOffloaded(local, core.ReasonDelayed, message, serverclock.Home.Now()))

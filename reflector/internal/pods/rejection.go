@@ -87,6 +87,7 @@ func (c *Controller) fitsElsewhere(local *corev1.Pod) bool {
 	if !c.requiresVirtualNode(&local.Spec) {
 		return true
 	}
+
 	found := false
 	affinity := nodeaffinity.GetRequiredNodeAffinity(local)
 	c.home.ForEachPair(func(o *core.Pair) {
@@ -111,6 +112,7 @@ func assumedNode(p *core.Pair, node string, local *corev1.Pod) *corev1.Node {
 	if pool := p.Pool(node).Name; pool != "" {
 		labels[v1alpha1.LabelPool] = pool
 	}
+
 	for _, term := range requiredNodeTerms(&local.Spec) {
 		for _, r := range term.MatchExpressions {
 			if nodepool.IsSizeLabel(r.Key) {
@@ -168,16 +170,19 @@ func (c *Controller) handleCreateError(ctx context.Context, ns *core.RemoteNames
 		}
 		return 0, err
 	}
+
 	wait := core.RejectedRetryInterval
 	if isShareQuotaExceeded(err) {
 		wait = c.quota.add(k)
 	}
+
 	repeated := c.history.wasRejected(k, twin)
 	c.history.recordRejection(k, twin, time.Now().Add(wait))
 	if repeated {
 		// the first rejection may be transient, for example while the provider changes its terms
 		c.onRepeatedRejection(local, err)
 	}
+
 	message := fmt.Sprintf("%s: %s", local.Spec.NodeName, ns.PeerMessage(err))
 	next := planNotOffloaded(local, reason, message, serverclock.Home.Now())
 	if err := c.apply(ctx, nil, local, nil, next); err != nil {

@@ -67,6 +67,7 @@ func planTakeBack(local, twin *corev1.Pod, env planEnv) step {
 		s.confirmTwinGone = true
 		return s
 	}
+
 	s := planDeleteLocal(local, true, env.apiNow())
 	s.reason = reasonTakenBack
 	s.message = fmt.Sprintf("%s has not started this pod, so it is deleted and its controller creates a replacement: %.512s",
@@ -94,10 +95,12 @@ func (c *Controller) keepOffNode(local, twin *corev1.Pod, env planEnv) time.Dura
 	if twin != nil || !hasTakeBack(local) || !canTakeBack(local, nil, env.Env) || isBurst(local) || env.peerLost {
 		return 0
 	}
+
 	template, ok := templateOf(local)
 	if !ok {
 		return 0
 	}
+
 	known := c.takenBack.has(template, env.now)
 	c.takenBack.set(template, env.now.Add(TakeBackTTL))
 	if !known {

@@ -45,9 +45,11 @@ type templateSet struct {
 func (s *templateSet) set(t nodeTemplate, until time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.until == nil {
 		s.until = map[nodeTemplate]time.Time{}
 	}
+
 	s.until[t] = until
 	if len(s.until) > maxTemplates {
 		oldest := t
@@ -91,6 +93,7 @@ func listTemplates(node string, now time.Time, sets ...*templateSet) (all []Temp
 		}
 		s.mu.Unlock()
 	}
+
 	slices.SortFunc(all, func(a, b Template) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Label, b.Label), strings.Compare(a.Value, b.Value))
 	})

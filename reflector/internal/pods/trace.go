@@ -46,10 +46,12 @@ func (t *startupTraces) begin(local *corev1.Pod) {
 	if core.HasStarted(local) || podstatus.IsTerminal(local) || local.DeletionTimestamp != nil {
 		return
 	}
+
 	now := time.Now()
 	bound := boundAt(local, now)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if cached, ok := t.pair.Pods.Get(local.Namespace, local.Name); !ok || cached.UID != local.UID || t.active[local.UID] != nil {
 		return // the trace of a deleted pod would never end
 	}
@@ -61,10 +63,12 @@ func (t *startupTraces) startSpan(local *corev1.Pod, bound time.Time) *tracing.S
 	if t.tracer == nil {
 		return nil
 	}
+
 	ctx := t.pair.RunContext()
 	if ctx == nil {
 		return nil
 	}
+
 	return t.tracer.Begin(ctx, string(local.UID), "offload pod", bound,
 		tracing.String("k8s.pod.name", local.Name), tracing.String("k8s.namespace.name", local.Namespace),
 		tracing.String("k8s.pod.uid", string(local.UID)), tracing.String("k8s.node.name", local.Spec.NodeName),
@@ -150,13 +154,16 @@ func (t *startupTraces) onStatusWritten(local, twin *corev1.Pod) {
 	if twin == nil {
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	trace := t.active[local.UID]
 	now := time.Now()
 	if trace == nil {
 		return
 	}
+
 	trace.advance(twin, now)
 	switch {
 	case podstatus.IsTerminal(twin):
@@ -168,6 +175,7 @@ func (t *startupTraces) onStatusWritten(local, twin *corev1.Pod) {
 		trace.span.AddChild("report", trace.ready, now)
 		t.pair.Metrics.Ready.Observe(now.Sub(trace.bound).Seconds())
 	}
+
 	trace.span.End(now)
 	delete(t.active, local.UID)
 }

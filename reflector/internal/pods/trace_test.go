@@ -27,6 +27,7 @@ func runTraces(t *testing.T, atHome []runtime.Object, test func(*testing.T, *sta
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		defer cancel()
+
 		wg.Go(func() { home.Run(ctx) })
 		wg.Go(func() { pair.Run(ctx) })
 		synctest.Wait()
@@ -54,6 +55,7 @@ func TestStartupTraces_AnyOrder(t *testing.T) {
 				scheduled.Spec.NodeName = "remote-1"
 				ready := scheduled.DeepCopy()
 				ready.Status = ReadyStatus()
+
 				var reported time.Time
 				events := map[string]func(){
 					"added":           func() { traces.begin(local) },
@@ -67,27 +69,32 @@ func TestStartupTraces_AnyOrder(t *testing.T) {
 						reported = time.Now()
 					},
 				}
+
 				spans.Reset()
 				start := time.Now()
 				for _, event := range order {
 					events[event]()
 					<-time.After(time.Millisecond)
 				}
+
 				var names []string
 				got := spans.GetSpans()
 				for _, s := range got {
 					names = append(names, s.Name)
 				}
+
 				if diff := cmp.Diff([]string{"create twin", "schedule at peer", "start containers", "report", "offload pod"},
 					names); diff != "" {
 					t.Fatalf("spans (-want +got):\n%s", diff)
 				}
+
 				for _, s := range got[:len(got)-1] {
 					if !s.StartTime.Equal(start) {
 						t.Errorf("%q begins %s after the step before it", s.Name, s.StartTime.Sub(start))
 					}
 					start = s.EndTime
 				}
+
 				if !start.Equal(reported) || len(traces.active) > 0 {
 					t.Errorf("the trace ends %s before the pod is Ready at home; %d traces are left",
 						reported.Sub(start), len(traces.active))

@@ -28,6 +28,7 @@ func PendingPVC(node string) *corev1.PersistentVolumeClaim {
 		},
 		Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending},
 	}
+
 	if node != "" {
 		pvc.Annotations["volume.kubernetes.io/selected-node"] = node
 	}

@@ -35,6 +35,7 @@ func sourceName(pvc *corev1.PersistentVolumeClaim) (string, error) {
 		return "", fmt.Errorf("this StorageClass cannot clone PVC %s/%s from another namespace: use a StorageClass of home for that",
 			namespace, ref.Name)
 	}
+
 	return ref.Name, nil
 }
 
@@ -56,14 +57,17 @@ func (c *Controller) cloneSourceOf(pvc *corev1.PersistentVolumeClaim) (*cloneSou
 	if err != nil {
 		return nil, err
 	}
+
 	source, ok := c.pvcs.Local.Get(pvc.Namespace, name)
 	if !ok || source.Status.Phase != corev1.ClaimBound {
 		return nil, fmt.Errorf("source PVC %s does not exist or is not bound yet", name)
 	}
+
 	pv := c.volumeOf(source)
 	if pv == nil {
 		return nil, fmt.Errorf("source PVC %s has a StorageClass of home: give the clone the same StorageClass", name)
 	}
+
 	backing := c.backingPVC(pv)
 	if peerOf(pv) != "" && namespaceOf(pv) != pvc.Namespace {
 		backing = nil

@@ -73,6 +73,7 @@ func New(h *core.Home, events Events) *Controller {
 		},
 		Changed: c.onVolumeChange,
 	})
+
 	h.Copiers[core.KindPVC] = c.pvcs
 	return c
 }
@@ -123,10 +124,12 @@ func (c *Controller) onVolumeChange(before, after *corev1.PersistentVolume) {
 			p.NotifyWantedChanged()
 		}
 	})
+
 	affected := append(c.aliasesOf(pv), pv)
 	if before != nil && (claimRef(before).UID != claimRef(pv).UID || volumeID(before) != volumeID(pv)) {
 		affected = append(append(affected, before), c.aliasesOf(before)...)
 	}
+
 	for _, each := range affected {
 		c.enqueueVolume(each)
 	}
@@ -138,6 +141,7 @@ func (c *Controller) enqueueVolume(pv *corev1.PersistentVolume) {
 	queue := c.home.Queue
 	queue.Add(core.Key{Kind: core.KindVolume, Name: pv.Name})
 	queue.Add(core.Key{Kind: core.KindProvision, Namespace: ref.Namespace, Name: ref.Name})
+
 	c.home.ForEachPair(func(p *core.Pair) {
 		if k := p.KeyFor(core.KindPVC, ref.Namespace, ref.Name); c.isInPeer(p, pv) ||
 			len(p.ReferencingPods(k.Kind, k.Namespace, k.Name)) > 0 {
@@ -145,6 +149,7 @@ func (c *Controller) enqueueVolume(pv *corev1.PersistentVolume) {
 			p.EnqueueReferencingPods(k, false)
 		}
 	})
+
 	if pvc, ok := c.pvcs.Local.Get(ref.Namespace, ref.Name); ok {
 		c.enqueueOwnerPod(pvc)
 	}
@@ -164,9 +169,11 @@ func (c *Controller) onPVCChange(before, after *corev1.PersistentVolumeClaim) {
 			queue.Add(core.Key{Kind: core.KindProvision, Namespace: owner.Namespace, Name: owner.Name})
 		}
 	}
+
 	if after == nil || (before != nil && before.UID != after.UID) {
 		c.events.Forget(before.UID)
 	}
+
 	c.home.ForEachPair(func(p *core.Pair) {
 		k := p.KeyFor(core.KindPVC, pvc.Namespace, pvc.Name)
 		if after == nil {
@@ -176,12 +183,14 @@ func (c *Controller) onPVCChange(before, after *corev1.PersistentVolumeClaim) {
 			queue.Add(p.PodKey(pod.Namespace, pod.Name))
 		}
 	})
+
 	if _, ok := c.pvs.Get("", pvc.Spec.VolumeName); ok {
 		queue.Add(core.Key{Kind: core.KindVolume, Name: pvc.Spec.VolumeName})
 	}
 	if !usesOurProvisioner(pvc) {
 		return
 	}
+
 	queue.Add(core.Key{Kind: core.KindProvision, Namespace: pvc.Namespace, Name: pvc.Name})
 	queue.Add(core.Key{Kind: core.KindVolume, Name: volumeName(pvc.UID)})
 	c.enqueueOwnerPod(pvc)
@@ -194,6 +203,7 @@ func (c *Controller) onTwinChange(ns *core.RemoteNamespace, before, after *corev
 	if after == nil {
 		p.NotifyWantedChanged() // the tenant namespace may no longer be needed
 	}
+
 	c.home.Queue.Add(p.KeyFor(core.KindPVC, ns.Local, twin.Name))
 	for _, pv := range c.pvs.Index(indexUID, string(core.OriginUID(twin))) {
 		c.home.Queue.Add(core.Key{Kind: core.KindVolume, Name: pv.Name})
@@ -210,12 +220,15 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 	if !c.home.HasBaseSynced() {
 		return time.Second / 10, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, core.RequestTimeout)
 	defer cancel()
+
 	if k.Kind == core.KindProvision {
 		pvc, _ := c.pvcs.Local.Get(k.Namespace, k.Name)
 		return c.provision(ctx, pvc)
 	}
+
 	pv, ok := c.pvs.Get("", k.Name)
 	if !ok {
 		return 0, c.removeUnusedBacking(ctx, k.Name)
@@ -258,6 +271,7 @@ func (c *Controller) Volumes(peer string) (names []string, known bool) {
 			names = append(names, pv.Name)
 		}
 	}
+
 	slices.Sort(names)
 	return names, c.pvs.HasSynced()
 }

@@ -52,6 +52,7 @@ func (c *Controller) LocalPVCOf(ns *core.RemoteNamespace, e *corev1.Event) *core
 		}
 		return c.pvcOfTwin(ns, twin)
 	}
+
 	// The peer's PVC of an ephemeral volume is in no cache. Its age tells it from that of an earlier pod with the same
 	// name.
 	in := c.twinInputFor(ns, e.InvolvedObject.Name)

@@ -27,10 +27,12 @@ func (c *Controller) provision(ctx context.Context, pvc *corev1.PersistentVolume
 	if _, exists := c.pvs.Get("", volumeName(pvc.UID)); exists {
 		return 0, nil // the PersistentVolume controller binds them
 	}
+
 	input, err := c.provisionInputFor(ctx, pvc)
 	if err != nil {
 		return 0, err
 	}
+
 	next := planVolume(input)
 	err = c.applyProvisionStep(ctx, pvc, next)
 	if _, rejected := core.RejectionReason(err); rejected {
@@ -43,6 +45,7 @@ func (c *Controller) provision(ctx context.Context, pvc *corev1.PersistentVolume
 	if next.reason != "" {
 		c.home.Config.Events.Event(pvc, corev1.EventTypeWarning, next.reason, next.message)
 	}
+
 	return next.requeueAfter, nil
 }
 
@@ -55,10 +58,12 @@ func (c *Controller) provisionInputFor(ctx context.Context, pvc *corev1.Persiste
 	if err != nil {
 		return in, fmt.Errorf("get StorageClass %s: %w", *pvc.Spec.StorageClassName, err)
 	}
+
 	in.backing, _ = c.pvcs.Local.Get(in.backingNamespace, volumeName(pvc.UID))
 	if hasDataSource(pvc) {
 		in.clone, in.cloneErr = c.cloneSourceOf(pvc)
 	}
+
 	if node := pvc.Annotations[AnnotationSelectedNode]; node != "" {
 		in.node, err = client.CoreV1().Nodes().Get(ctx, node, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
@@ -67,6 +72,7 @@ func (c *Controller) provisionInputFor(ctx context.Context, pvc *corev1.Persiste
 			return in, fmt.Errorf("get node %s: %w", node, err)
 		}
 	}
+
 	switch {
 	case in.backing == nil && in.node == nil:
 		return in, nil
@@ -75,6 +81,7 @@ func (c *Controller) provisionInputFor(ctx context.Context, pvc *corev1.Persiste
 	case in.backingNamespace != "":
 		err = c.addHomeInput(ctx, &in)
 	}
+
 	return in, err
 }
 
@@ -88,18 +95,22 @@ func (c *Controller) addPeerInput(ctx context.Context, in *provisionInput) error
 	} else {
 		return fmt.Errorf("find the source of PVC %s/%s: peer %s is unreachable", pvc.Namespace, pvc.Name, peerOf(in.clone.pv))
 	}
+
 	if residency.Decide(g, residency.Object{Kind: residency.PersistentVolumeClaim}) != residency.Sync {
 		in.refusal = cmp.Or(g.Rule.Message, "namespace "+pvc.Namespace+" is not open towards it")
 	}
+
 	owner := ephemeralOwner(pvc)
 	if owner == nil {
 		return nil
 	}
+
 	// The pod is not bound yet, so no cache has it.
 	pod, err := c.home.Config.Client.CoreV1().Pods(pvc.Namespace).Get(ctx, owner.Name, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("get pod %s/%s: %w", pvc.Namespace, owner.Name, err)
 	}
+
 	in.ephemeral = err == nil && pod.UID == owner.UID && slices.Contains(translate.EphemeralClaims(pod), pvc.Name)
 	return nil
 }
@@ -113,6 +124,7 @@ func (c *Controller) addHomeInput(ctx context.Context, in *provisionInput) error
 	if in.backing.Status.Phase != corev1.ClaimBound {
 		return nil
 	}
+
 	var err error
 	in.backingVolume, err = c.home.Config.Client.CoreV1().PersistentVolumes().Get(ctx, in.backing.Spec.VolumeName, metav1.GetOptions{})
 	if err != nil {
@@ -134,6 +146,7 @@ func (c *Controller) localClass(ctx context.Context, class *storagev1.StorageCla
 		}
 		return local, nil
 	}
+
 	all, err := classes.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("list StorageClasses: %w", err)
@@ -158,5 +171,6 @@ func (c *Controller) applyProvisionStep(ctx context.Context, pvc *corev1.Persist
 	if apierrors.IsAlreadyExists(err) {
 		return nil // created a moment ago: both names contain the UID of the PVC
 	}
+
 	return err
 }

@@ -97,6 +97,7 @@ func planVolume(in provisionInput) volumeStep {
 	if err := checkSupported(in); err != nil {
 		return reportFailure("%v", err)
 	}
+
 	switch {
 	case in.pvc.Annotations[AnnotationSelectedNode] == "":
 		if m := in.class.VolumeBindingMode; m != nil && *m == storagev1.VolumeBindingWaitForFirstConsumer {
@@ -107,6 +108,7 @@ func planVolume(in provisionInput) volumeStep {
 	case in.node == nil:
 		return volumeStep{kind: volumeReschedule}
 	}
+
 	peer := targetPeer(in)
 	switch {
 	case peer == "" && in.node.Labels[v1alpha1.LabelPeer] != "":
@@ -118,6 +120,7 @@ func planVolume(in provisionInput) volumeStep {
 	case in.refusal != "":
 		return reportFailure("no volume is created at peer %s: %s", peer, in.refusal)
 	}
+
 	step := volumeStep{kind: volumeCreate, pv: remoteVolume(in, peer)}
 	if peer != in.node.Labels[v1alpha1.LabelPeer] {
 		step.reason = ReasonClonedAtSource
@@ -142,6 +145,7 @@ func checkSupported(in provisionInput) error {
 		return fmt.Errorf("a clone has the StorageClass of its source, %s: remove the annotation %s", remoteClass(in),
 			v1alpha1.KeyRemoteClass)
 	}
+
 	return nil
 }
 
@@ -165,10 +169,12 @@ func remoteVolume(in provisionInput, peer string) *corev1.PersistentVolume {
 	if class, redirected := in.pvc.Annotations[v1alpha1.AnnotationOriginalClass]; redirected {
 		pv.Annotations[v1alpha1.AnnotationOriginalClass] = class
 	}
+
 	attributes := map[string]string{}
 	if class := remoteClass(in); class != "" {
 		attributes[v1alpha1.KeyRemoteClass] = class
 	}
+
 	pv.Spec.PersistentVolumeSource.CSI = &corev1.CSIPersistentVolumeSource{
 		Driver: csiDriver, VolumeHandle: pv.Name, VolumeAttributes: attributes,
 	}
@@ -222,9 +228,11 @@ func planBacking(in provisionInput) volumeStep {
 	case isEmpty(in.backing) && in.localClass != nil && in.localClass.Name != class:
 		return volumeStep{kind: volumeDeleteBacking, backing: in.backing}
 	}
+
 	if left := in.backing.CreationTimestamp.Add(backingTimeout).Sub(in.now); left > 0 {
 		return volumeStep{kind: volumeNone, requeueAfter: left}
 	}
+
 	return reportFailure("StorageClass %s has not provisioned the backing PVC yet: see kubectl -n %s describe pvc %s",
 		class, in.backing.Namespace, in.backing.Name)
 }
@@ -293,6 +301,7 @@ func newBackingPVC(in provisionInput) *corev1.PersistentVolumeClaim {
 			Resources: corev1.VolumeResourceRequirements{Requests: spec.Resources.Requests},
 		},
 	}
+
 	if in.clone != nil {
 		in.clone.apply(&backing.Spec)
 	} else {
@@ -308,6 +317,7 @@ func newVolume(in provisionInput) *corev1.PersistentVolume {
 	if in.class.ReclaimPolicy != nil {
 		policy = *in.class.ReclaimPolicy
 	}
+
 	return &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: volumeName(in.pvc.UID), Labels: map[string]string{}, Finalizers: []string{v1alpha1.FinalizerVolume},

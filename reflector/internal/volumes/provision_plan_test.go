@@ -17,17 +17,20 @@ func TestPlanVolume(t *testing.T) {
 	backing := PendingPVC("n1")
 	backing.Name = "pvc-c0"
 	backing.Spec.StorageClassName = new("disk")
+
 	cloneFrom := func(peer string) *cloneSource {
 		return &cloneSource{&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: peer}}}, backing}
 	}
 	immediate := VolumeClass(nil)
 	immediate.VolumeBindingMode = nil
+
 	unbound := PendingPVC("n1")
 	unbound.Spec.StorageClassName = new("disk")
 	unbound.CreationTimestamp = metav1.Now()
 	disk := &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "disk"}, Provisioner: "example.com/disk"}
 	manual := VolumeClass(nil)
 	manual.Provisioner = "kubernetes.io/no-provisioner"
+
 	source := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{
 		Capacity:               Gigabytes(5),
 		PersistentVolumeSource: corev1.PersistentVolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/disk"}},
@@ -92,6 +95,7 @@ func TestPlanVolume(t *testing.T) {
 				(got.backing.Spec.DataSource == nil || got.backing.Spec.DataSource.Name != "pvc-c0") {
 				t.Errorf("the backing PVC is no clone: %+v", got.backing.Spec)
 			}
+
 			if got.kind != volumeCreate {
 				return
 			}
@@ -99,6 +103,7 @@ func TestPlanVolume(t *testing.T) {
 				classOf(got.pv) != row.class {
 				t.Errorf("volume %+v", got.pv)
 			}
+
 			op := corev1.NodeSelectorOpIn
 			if row.peer == "" {
 				op = corev1.NodeSelectorOpDoesNotExist
@@ -106,6 +111,7 @@ func TestPlanVolume(t *testing.T) {
 					t.Errorf("the volume at home is not its source: %+v", got.pv.Spec)
 				}
 			}
+
 			requirements := got.pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions
 			if len(requirements) != 1 || requirements[0].Key != v1alpha1.LabelPeer || requirements[0].Operator != op {
 				t.Errorf("nodes: %v", requirements)

@@ -112,6 +112,7 @@ func planRecord(pv *corev1.PersistentVolume, twin *corev1.PersistentVolumeClaim,
 	case state == twinCreated || (state == twinReplacing && isEmpty(twin)):
 		return nil
 	}
+
 	return map[string]string{
 		v1alpha1.AnnotationTwinState: string(twinCreated), v1alpha1.AnnotationTwinName: twin.Name,
 		v1alpha1.AnnotationTwinUID:   string(twin.UID),

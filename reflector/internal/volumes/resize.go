@@ -52,6 +52,7 @@ func planResize(pvc *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, 
 	case backing != nil && requested.Cmp(volume) > 0 && requested.Cmp(storage(backing.Status.Capacity)) <= 0:
 		return resizeVolume
 	}
+
 	return resizeNone
 }
 
@@ -86,6 +87,7 @@ func (c *Controller) resize(ctx context.Context, pv *corev1.PersistentVolume, pv
 	if err != nil {
 		return 0, fmt.Errorf("resize volume %s: %w", pv.Name, err)
 	}
+
 	return 0, nil
 }
 
@@ -101,6 +103,7 @@ func (c *Controller) syncConditions(ctx context.Context, ns *core.RemoteNamespac
 	if wait := ns.Pair.StatusLimiter.Reserve(ns.Pair.KeyFor(core.KindPVC, pvc.Namespace, pvc.Name), time.Now()); wait > 0 {
 		return wait, nil
 	}
+
 	patch := jsonObject{"metadata": jsonObject{"resourceVersion": pvc.ResourceVersion}, "status": jsonObject{"conditions": want}}
 	if err := c.patchPVC(ctx, pvc, patch, "status"); err != nil {
 		return 0, fmt.Errorf("patch conditions of PVC %s/%s: %w", pvc.Namespace, pvc.Name, err)

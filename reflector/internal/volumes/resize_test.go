@@ -17,12 +17,14 @@ func TestPlanResize(t *testing.T) {
 		c.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: Gigabytes(capacity)}
 		return c
 	}
+
 	volume := func(peer string, capacity int64) *corev1.PersistentVolume {
 		return &corev1.PersistentVolume{
 			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: peer}},
 			Spec:       corev1.PersistentVolumeSpec{Capacity: Gigabytes(capacity)},
 		}
 	}
+
 	csi := volume("", 2)
 	csi.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: "disks.example.com"}
 	for name, row := range map[string]struct {

@@ -59,6 +59,7 @@ func twinDeletion(pv *corev1.PersistentVolume, twin *corev1.PersistentVolumeClai
 	case requestsRetention(twin) && slices.Contains(twin.Finalizers, v1alpha1.FinalizerRetainDisk):
 		return v1alpha1.DiskRetained
 	}
+
 	return v1alpha1.DiskAtRisk
 }
 
@@ -99,6 +100,7 @@ func deletedTwinError(pv *corev1.PersistentVolume, twin *corev1.PersistentVolume
 		return core.RejectionErrorf(ReasonVolumeLost, "the PVC that held its data there is gone: "+
 			"if it does not return within a minute, ask the provider whether it has retained the disk")
 	}
+
 	return core.RejectionErrorf(ReasonVolumeLost, "the PVC that held its data there is gone: have the provider restore it, "+
 		"or start with an empty volume: kubectl annotate pv %s --overwrite %s=%s", pv.Name, v1alpha1.AnnotationTwinState, twinPending)
 }

@@ -95,11 +95,13 @@ func (c *Controller) confirmReclaim(ctx context.Context, peer string, twin *core
 	if transferredBy(twin) == "" && !slices.ContainsFunc(c.pvs.Index(indexUID, string(id)), isFromTransfer) {
 		return nil
 	}
+
 	list, err := c.home.Config.Client.CoreV1().PersistentVolumes().List(ctx,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + peer})
 	if err != nil {
 		return fmt.Errorf("list the volumes in peer %s: %w", peer, err)
 	}
+
 	for i := range list.Items {
 		if pv := &list.Items[i]; volumeID(pv) == id && !shouldDelete(pv) {
 			return fmt.Errorf("volume %s still needs PVC %s/%s in peer %s", pv.Name, twin.Namespace, twin.Name, peer)
@@ -123,6 +125,7 @@ func (c *Controller) ConfirmMounts(ctx context.Context, p *core.Pair, local, twi
 		if !ok {
 			return nil, fmt.Errorf("PVC %s/%s no longer exists", local.Namespace, name)
 		}
+
 		pv, err := c.home.Config.Client.CoreV1().PersistentVolumes().Get(ctx, pvc.Spec.VolumeName, metav1.GetOptions{})
 		if err != nil {
 			return nil, fmt.Errorf("get the volume of PVC %s/%s: %w", local.Namespace, name, err)
@@ -136,6 +139,7 @@ func (c *Controller) ConfirmMounts(ctx context.Context, p *core.Pair, local, twi
 			unused = append(unused, pv)
 		}
 	}
+
 	if len(unused) == 0 {
 		return nil, nil
 	}

@@ -147,6 +147,7 @@ func (c *Controller) twinInputFor(ns *core.RemoteNamespace, name string) *twinIn
 	if in.local == nil {
 		return in
 	}
+
 	in.pv = c.volumeOf(in.local)
 	if in.pv == nil {
 		_, known := c.pvs.Get("", in.local.Spec.VolumeName)
@@ -154,6 +155,7 @@ func (c *Controller) twinInputFor(ns *core.RemoteNamespace, name string) *twinIn
 		in.binding = (known || scheduled) && in.local.Status.Phase != corev1.ClaimLost
 		return in
 	}
+
 	if in.isInPeer() {
 		in.twin = twinOfVolume(ns, in.pv)
 		in.aliases = c.aliasesOf(in.pv)
@@ -208,6 +210,7 @@ func twinOfVolume(ns *core.RemoteNamespace, pv *corev1.PersistentVolume) *corev1
 			})
 		}
 	}
+
 	return nil
 }
 

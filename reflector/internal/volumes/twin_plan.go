@@ -79,6 +79,7 @@ func (in *twinInput) unusableError() error {
 		return core.RejectionErrorf(ReasonVolumeUnavailable,
 			"it is not bound to a volume: see its Events, and let the scheduler choose the pod's node")
 	}
+
 	return core.RejectionErrorf(ReasonVolumeUnavailable,
 		"its volume %s is at home, and only volumes of the provisioner %s can be in a peer: "+
 			"run the pod at home, or give it a new PVC with the StorageClass spillway", in.local.Spec.VolumeName,
@@ -94,6 +95,7 @@ func planTwin(in *twinInput, env translate.Env) (want *corev1.PersistentVolumeCl
 		}
 		return nil, true, nil
 	}
+
 	switch state := stateOf(in.pv); {
 	case in.isEphemeral() && in.used && !in.ownerOnNode:
 		return nil, true, core.RejectionErrorf(ReasonVolumeLost,
@@ -118,11 +120,13 @@ func planTwin(in *twinInput, env translate.Env) (want *corev1.PersistentVolumeCl
 	case in.isSecondary():
 		return planSecondaryTwin(in)
 	}
+
 	want = desiredTwin(in, in.twin.Name, env)
 	want.Annotations[v1alpha1.AnnotationOriginUID] = string(core.OriginUID(in.twin))
 	if isRestored(in.twin) {
 		want.Annotations[v1alpha1.AnnotationRestoredFrom] = in.twin.Annotations[v1alpha1.AnnotationRestoredFrom]
 	}
+
 	// A retained volume can be bound to a PVC that requests less than it has, and volumes do not shrink.
 	if requested := storage(want.Spec.Resources.Requests); requested.Cmp(storage(in.twin.Status.Capacity)) <= 0 {
 		want.Spec.Resources.Requests = in.twin.Spec.Resources.Requests.DeepCopy()
@@ -143,10 +147,12 @@ func planNewTwin(in *twinInput, env translate.Env) (want *corev1.PersistentVolum
 		return nil, true, core.RejectionErrorf(ReasonVolumeUnavailable,
 			"its source is no longer in this peer: create a new clone, and use that instead")
 	}
+
 	name := twinName(in.pv, in.local)
 	if in.nameTaken {
 		name = volumeName(volumeID(in.pv))
 	}
+
 	want = desiredTwin(in, name, env)
 	want.Annotations[v1alpha1.AnnotationOriginUID] = string(volumeID(in.pv))
 	if in.source != nil {

@@ -50,15 +50,18 @@ func (c *Controller) reconcileVolume(ctx context.Context, pv *corev1.PersistentV
 	case pv.DeletionTimestamp != nil && pv.Status.Phase != corev1.VolumeBound:
 		return 0, c.remove(ctx, pv) // its data is retained
 	}
+
 	ref := claimRef(pv)
 	pvc, ok := c.pvcs.Local.Get(ref.Namespace, ref.Name)
 	if !ok || pvc.UID != ref.UID {
 		pvc = nil
 	}
+
 	requeueAfter, written, err := c.recordTwin(ctx, pv, pvc)
 	if written || err != nil || pvc == nil {
 		return 0, err
 	}
+
 	// Unlike a lost twin, this causes only an Event: Spillway cannot hold back pods on real nodes.
 	if peerOf(pv) == "" && c.backingPVC(pv) == nil {
 		c.home.Config.Events.Eventf(pvc, corev1.EventTypeWarning, ReasonVolumeLost,
@@ -67,6 +70,7 @@ func (c *Controller) reconcileVolume(ctx context.Context, pv *corev1.PersistentV
 	if isMoverPVC(pvc) {
 		return requeueAfter, nil
 	}
+
 	retry, err := c.resize(ctx, pv, pvc)
 	return core.Earliest(requeueAfter, retry), err
 }
@@ -80,6 +84,7 @@ func (c *Controller) recordTwin(ctx context.Context, pv *corev1.PersistentVolume
 	if ns == nil {
 		return 0, false, nil
 	}
+
 	twin := twinOfVolume(ns, pv)
 	class := classOf(pv)
 	if pvc != nil && !hasDataSource(pvc) && isClassCorrectable(pv, twin) {
@@ -88,6 +93,7 @@ func (c *Controller) recordTwin(ctx context.Context, pv *corev1.PersistentVolume
 		if !ns.Pair.Pods.HasNode(node) {
 			node = ns.Pair.Config.Node
 		}
+
 		in := provisionInput{pvc: pvc, policyClass: c.home.Config.Rules.StorageClass(pvc.Namespace, node)}
 		in.class, err = c.home.Config.Client.StorageV1().StorageClasses().Get(ctx, pv.Spec.StorageClassName, metav1.GetOptions{})
 		if err == nil {
@@ -96,11 +102,13 @@ func (c *Controller) recordTwin(ctx context.Context, pv *corev1.PersistentVolume
 			return 0, false, fmt.Errorf("get StorageClass %s: %w", pv.Spec.StorageClassName, err)
 		}
 	}
+
 	annotations := planRecord(pv, twin, ns.Local, class)
 	if annotations == nil {
 		written, err = c.recordDeletion(ctx, pv, pvc, twin)
 		return requeueAfter, written, err
 	}
+
 	err = c.patchVolume(ctx, pv.Name, jsonObject{"metadata": jsonObject{"resourceVersion": pv.ResourceVersion, "annotations": annotations}})
 	if err != nil {
 		return 0, false, fmt.Errorf("record the twin of volume %s: %w", pv.Name, err)
@@ -160,12 +168,14 @@ func (c *Controller) remoteNamespaceOf(pv *corev1.PersistentVolume) (found *core
 		if !c.isInPeer(p, pv) || p.IsLost() {
 			return
 		}
+
 		if ns := p.Namespace(namespaceOf(pv)); ns != nil {
 			if !ns.WatchSynced(core.KindPVC) || !ns.HasSynced() {
 				return // it may have a newer twin than another namespace
 			}
 			found = ns
 		}
+
 		if stateOf(pv) == twinUnrecorded && (found == nil || twinOfVolume(found, pv) == nil) {
 			// The claimRef of a retained volume may have been removed or changed.
 			namespaces := p.SyncedNamespaces()
@@ -225,6 +235,7 @@ func (c *Controller) isTwinGone(ctx context.Context, pv *corev1.PersistentVolume
 		c.home.Queue.Add(ns.Pair.KeyFor(core.KindPVC, ns.Local, twin.Name))
 		return !c.shouldReclaim(ns, twin), nil // another PersistentVolume may still refer to the twin
 	}
+
 	names := []string{cmp.Or(pv.Annotations[v1alpha1.AnnotationTwinName], claimRef(pv).Name), volumeName(volumeID(pv))}
 	for _, name := range names {
 		twin, err := ns.Pair.Config.Remote.CoreV1().PersistentVolumeClaims(ns.Remote).Get(ctx, name, metav1.GetOptions{})
@@ -236,6 +247,7 @@ func (c *Controller) isTwinGone(ctx context.Context, pv *corev1.PersistentVolume
 			return false, fmt.Errorf("PVC %s/%s on %s still exists", ns.Remote, name, ns.Pair.Config.Node)
 		}
 	}
+
 	return true, nil
 }
 
@@ -247,6 +259,7 @@ func (c *Controller) isUnpeered(ctx context.Context, peer string) (bool, error) 
 	if attached {
 		return false, nil
 	}
+
 	nodes, err := c.home.Config.Client.CoreV1().Nodes().List(ctx,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + peer, Limit: 1})
 	if err != nil {
@@ -271,5 +284,6 @@ func (c *Controller) remove(ctx context.Context, pv *corev1.PersistentVolume) er
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("remove volume %s: %w", pv.Name, err)
 	}
+
 	return nil
 }

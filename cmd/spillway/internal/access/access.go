@@ -81,6 +81,7 @@ func (t *target) find(ctx context.Context) error {
 	if err := t.connect(ctx); err != nil {
 		return err
 	}
+
 	return t.steps.Run("the Peering exists", func() (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 		defer cancel()
@@ -131,6 +132,7 @@ func (t *target) poll(ctx context.Context, operation string, check func(context.
 		case current.failed:
 			return false, console.Problemf(current.action, "%s", current.message)
 		}
+
 		last = current
 		t.steps.Progress("%s", last.message)
 		return false, nil
@@ -138,6 +140,7 @@ func (t *target) poll(ctx context.Context, operation string, check func(context.
 	if errors.Is(err, context.DeadlineExceeded) {
 		return console.Problemf(last.action, "after %s, %s", t.timeout, last.message)
 	}
+
 	return cluster.WrapError(t.cluster, operation, err)
 }
 

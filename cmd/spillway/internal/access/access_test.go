@@ -66,13 +66,16 @@ func newFixture(t *testing.T, edits ...func(*v1alpha1.Peering)) *fixture {
 	for _, edit := range edits {
 		edit(p)
 	}
+
 	if _, err := f.Open(t, "home").Peerings.Create(t.Context(), p, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	f.Home.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/"+v1alpha1.ControllerLease,
 		clustertest.Stored(v1alpha1.SystemNamespace, v1alpha1.ControllerLease, nil, map[string]any{"spec": map[string]any{
 			"holderIdentity": "test", "leaseDurationSeconds": 3600, "renewTime": time.Now().UTC().Format(metav1.RFC3339Micro)}}))
 	f.Home.Put(credentialPath, clustertest.Stored("spillway-tenant-peer", v1alpha1.RenewalSecret, nil, nil))
+
 	for namespace, id := range map[string]string{"shop": "id-peer", "other": "id-other"} {
 		f.Home.Put("/api/v1/namespaces/"+namespace, clustertest.Stored("", namespace, map[string]any{v1alpha1.LabelTenant: id}, nil))
 		for name, phase := range map[string]string{"web": "Running", "db": "Pending", "job": "Succeeded"} {
@@ -80,6 +83,7 @@ func newFixture(t *testing.T, edits ...func(*v1alpha1.Peering)) *fixture {
 				map[string]any{v1alpha1.LabelOrigin: "id-peer"}, map[string]any{"status": map[string]any{"phase": phase}}))
 		}
 	}
+
 	f.Home.Written()
 	return f
 }
@@ -161,6 +165,7 @@ func TestRevoke_TerminateAndUndo(t *testing.T) {
 	if f.questions != 0 {
 		t.Errorf("%d questions for a plain revocation", f.questions)
 	}
+
 	f.expectOutput([]string{"2 pods deleted", "None of its pods"}, "revoke", "peer", "--terminate-pods")
 	f.expectWrites("DELETE /api/v1/namespaces/shop/pods/db", "DELETE /api/v1/namespaces/shop/pods/web")
 	f.expectOutput([]string{"existing credential"}, "revoke", "peer", "--undo")
@@ -181,11 +186,13 @@ func TestRevoke_DiscardsCredentialBeforeUndo(t *testing.T) {
 	if !f.Peering(t, "home", "peer").Spec.IsRevoked() {
 		t.Fatal("access was restored while the old tokens were valid")
 	}
+
 	f = newFixture(t, shares, func(p *v1alpha1.Peering) { p.Spec.Share.Revoked = true })
 	f.runController(f.reconcileTenant)
 	if _, err := f.run("revoke", "peer", "--undo", "--discard-credential"); err == nil || !strings.Contains(err.Error(), "cannot tell whether") {
 		t.Fatalf("without Leases of API servers: %v", err)
 	}
+
 	f.expectOutput([]string{"spillway invite peer"}, "revoke", "peer", "--undo", "--discard-credential", "--force")
 	f.expectWrites("DELETE "+credentialPath, "PATCH "+peeringPath)
 }
@@ -256,6 +263,7 @@ func TestRotate(t *testing.T) {
 					p.Status.Tenant = &v1alpha1.Tenant{RenewalSecretName: tenant.Name}
 				}
 			})
+
 			out, err := f.run("rotate", "peer", "-o", "json")
 			var got rotateResult
 			if err != nil || json.Unmarshal([]byte(out), &got) != nil {
@@ -279,6 +287,7 @@ func TestPendingAtConsumer(t *testing.T) {
 		}
 		return p
 	}
+
 	unsupported := peering("", v1alpha1.ReasonRotationUnsupported)
 	failed := peering("a", v1alpha1.ReasonRotationFailed)
 	for name, row := range map[string]struct {

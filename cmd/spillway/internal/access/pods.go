@@ -21,11 +21,13 @@ func (r *revocation) listPods(ctx context.Context) ([]*corev1.Pod, error) {
 	if id == "" {
 		return nil, nil
 	}
+
 	core := r.cluster.Kube.CoreV1()
 	namespaces, err := core.Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant + "=" + id})
 	if err != nil {
 		return nil, err
 	}
+
 	var pods []*corev1.Pod
 	for i := range namespaces.Items {
 		list, err := core.Pods(namespaces.Items[i].Name).List(ctx, metav1.ListOptions{})
@@ -51,6 +53,7 @@ func (r *revocation) deletePods(ctx context.Context) (string, error) {
 		if err != nil || len(pods) == 0 {
 			return nil, err
 		}
+
 		names := make([]string, len(pods))
 		for i, pod := range pods {
 			names[i] = pod.Namespace + "/" + pod.Name
@@ -58,6 +61,7 @@ func (r *revocation) deletePods(ctx context.Context) (string, error) {
 				return nil, err
 			}
 		}
+
 		return &pending{message: "these pods have not stopped: " + console.JoinNames(names, 5),
 			action: "To shorten the grace period of a pod: " + r.cluster.Ref().Kubectl("-n NAMESPACE delete pod NAME --now")}, nil
 	})
@@ -68,6 +72,7 @@ func (r *revocation) deletePod(ctx context.Context, pod *corev1.Pod) error {
 	if pod.DeletionTimestamp != nil {
 		return nil
 	}
+
 	err := r.cluster.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name,
 		metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))})
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
@@ -78,5 +83,6 @@ func (r *revocation) deletePod(ctx context.Context, pod *corev1.Pod) error {
 		r.result.TerminatedPods++
 		r.steps.Progress("%s deleted", console.Plural(r.result.TerminatedPods, "pod"))
 	}
+
 	return err
 }

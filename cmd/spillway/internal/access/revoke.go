@@ -121,6 +121,7 @@ func (r *revocation) run(ctx context.Context) error {
 		return console.Problemf("Run the command at the provider. To move this cluster's pods out of that peer: "+r.cluster.Ref().Spillway("drain", r.name),
 			"%s shares nothing with %s, so there is no access to revoke or restore", r.cluster.Title(), r.name)
 	}
+
 	r.cluster.Role = "provider"
 	act := r.restore
 	if !r.undo {
@@ -129,6 +130,7 @@ func (r *revocation) run(ctx context.Context) error {
 			return err
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, r.timeout) // the time to answer the question does not count
 	defer cancel()
 	return act(ctx)
@@ -140,6 +142,7 @@ func (r *revocation) askForConfirmation(ctx context.Context) error {
 	if effect := effectOnBorrowing(r.peering); effect != "" {
 		effects = append(effects, effect)
 	}
+
 	if r.terminatePods {
 		pods := "All pods"
 		if n, err := r.countPods(ctx); err == nil {
@@ -147,9 +150,11 @@ func (r *revocation) askForConfirmation(ctx context.Context) error {
 		}
 		effects = append(effects, fmt.Sprintf("%s of %s will be terminated.", pods, r.name))
 	}
+
 	for _, effect := range effects {
 		r.steps.Note("%s", effect)
 	}
+
 	question := fmt.Sprintf("Revoke the access of %s to %s?", r.name, r.cluster.Title())
 	if len(effects) == 0 || r.yes || r.confirm(ctx, r.term, r.steps, question) {
 		return nil
@@ -184,6 +189,7 @@ func (r *revocation) revoke(ctx context.Context) error {
 			return err
 		}
 	}
+
 	r.printRevoked(ctx)
 	return nil
 }
@@ -193,10 +199,12 @@ func (r *revocation) setRevoked(ctx context.Context, revoked bool) (string, erro
 	if r.peering.Spec.IsRevoked() == revoked {
 		return console.Unchanged, nil
 	}
+
 	value := "null"
 	if revoked {
 		value = "true"
 	}
+
 	patched, err := r.patch(ctx, fmt.Appendf(nil, `{"metadata":{"uid":%q,"annotations":{%q:null}},"spec":{"share":{"revoked":%s}}}`,
 		r.peering.UID, v1alpha1.AnnotationRevokedAt, value))
 	if err != nil {
@@ -205,6 +213,7 @@ func (r *revocation) setRevoked(ctx context.Context, revoked bool) (string, erro
 	if revoked && !patched.Spec.IsRevoked() {
 		return "", r.tooOld("revoke access: its CRD has no spec.share.revoked, and the tenant still has access")
 	}
+
 	r.peering = patched
 	r.steps.Changed = true
 	return console.Updated, nil
@@ -224,14 +233,17 @@ func (r *revocation) waitForAccessEnded(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if r.peering.Spec.ClusterID == "" {
 		return nil // no token of a tenant exists
 	}
+
 	remaining := r.tokenCachePeriod
 	if wasReported {
 		since := peerings.Condition(r.peering, v1alpha1.ConditionTenantReady).LastTransitionTime
 		remaining -= max(r.cluster.Clock.Now().Sub(since.Time), 0)
 	}
+
 	end := time.Now().Add(remaining)
 	return r.poll(ctx, "wait for cached tokens to expire", func(context.Context) (*pending, error) {
 		if time.Now().Before(end) {
@@ -256,6 +268,7 @@ func pendingRevocation(ref cluster.KubeconfigRef, p *v1alpha1.Peering) *pending 
 	case peerings.LocalNetwork(p) != nil:
 		return &pending{message: "the controller has not closed the tunnel", action: "Read its log: " + ref.ControllerLogs()}
 	}
+
 	return nil
 }
 
@@ -277,6 +290,7 @@ func (r *revocation) printRevoked(ctx context.Context) {
 	if err == nil {
 		r.result.RunningPods = &n
 	}
+
 	if r.peering.Spec.ClusterID != "" {
 		r.steps.Note("Its namespaces and volumes are kept.")
 		r.steps.Note("Watches and streams that it has open, such as logs and exec, can go on until the API servers restart.")
@@ -296,6 +310,7 @@ func (r *revocation) restore(ctx context.Context) error {
 	if err := cluster.RequireControllerIfVisible(ctx, r.cluster); err != nil {
 		return err
 	}
+
 	if r.discardCredential && r.peering.Spec.ClusterID != "" {
 		if err := r.steps.Run("no watch of the tenant is open", func() (string, error) { return r.checkRestarted(ctx) }); err != nil {
 			return err
@@ -304,15 +319,18 @@ func (r *revocation) restore(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := r.steps.Run("the Peering is not revoked", func() (string, error) { return r.setRevoked(ctx, false) }); err != nil {
 		return err
 	}
+
 	err := r.steps.Run("the controller has restored the tenant", func() (string, error) {
 		return "", r.waitForPeering(ctx, func(p *v1alpha1.Peering) *pending { return pendingRestoration(ref, p) })
 	})
 	if err != nil {
 		return err
 	}
+
 	if r.discardCredential || peerings.AwaitsJoin(r.peering) {
 		r.steps.Headline("%s is not revoked, and needs a new invitation: %s", r.name, ref.Spillway("invite", r.name))
 		if r.result.CredentialDiscarded {
@@ -320,6 +338,7 @@ func (r *revocation) restore(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	r.steps.Headline("%s has access with its existing credential, and reconnects by itself.", r.name)
 	if hasOutdatedKeys(r.peering) {
 		r.steps.Note("It does not know this cluster's current tunnel keys yet. If it reaches the API server only through the tunnel, "+
@@ -359,15 +378,18 @@ func (r *revocation) deleteCredential(ctx context.Context) (string, error) {
 	if err := r.waitForPeering(ctx, func(p *v1alpha1.Peering) *pending { return pendingRevocation(ref, p) }); err != nil {
 		return "", err
 	}
+
 	tenant := r.peering.Status.Tenant
 	if tenant == nil || tenant.RenewalSecretName == "" {
 		return "", console.Problemf("Read the controller's log: "+ref.ControllerLogs(), "the status of Peering %s names no credential", r.name)
 	}
+
 	name := tenant.RenewalSecretName
 	err := r.cluster.Kube.CoreV1().Secrets(tenant.Namespace).Delete(ctx, name, metav1.DeleteOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return "", cluster.WrapError(r.cluster, "delete Secret "+tenant.Namespace+"/"+name, err)
 	}
+
 	r.steps.Changed = true
 	r.result.CredentialDiscarded = true
 	return name, r.waitForPeering(ctx, func(p *v1alpha1.Peering) *pending {

@@ -101,6 +101,7 @@ func (r *rotation) run(ctx context.Context) error {
 	if err := r.find(ctx); err != nil {
 		return err
 	}
+
 	before := r.peering
 	tenantErr := r.checkTenant()
 	if before.Spec.Borrow == nil && tenantErr != nil {
@@ -109,6 +110,7 @@ func (r *rotation) run(ctx context.Context) error {
 	if err := r.steps.Run("a rotation is requested", func() (string, error) { return "", r.request(ctx) }); err != nil {
 		return err
 	}
+
 	if before.Spec.Borrow != nil {
 		err := r.steps.Run("this cluster has a new credential", func() (string, error) { return r.waitForOwn(ctx, before) })
 		if err != nil {
@@ -123,6 +125,7 @@ func (r *rotation) run(ctx context.Context) error {
 	} else if before.Spec.Share != nil {
 		r.steps.Note("The credential of %s for this cluster is not rotated: %s", r.name, tenantErr)
 	}
+
 	r.steps.Headline("Rotated in %s.", console.ShortDuration(r.steps.Elapsed()))
 	return nil
 }
@@ -146,6 +149,7 @@ func (r *rotation) checkTenant() error {
 		return console.Problemf("To replace its invitation: "+ref.Spillway("invite", r.name),
 			"%s has not joined, so it has no credential", r.name)
 	}
+
 	return nil
 }
 
@@ -159,6 +163,7 @@ func (r *rotation) checkConsumer(ctx context.Context) error {
 	if p.Status.Credential != nil {
 		return nil
 	}
+
 	// Either the provider or this cluster is too old. In the second case, the CRD lacks rotateAfterDays too.
 	patched, err := r.patch(ctx, []byte(`{"spec":{"api":{"rotateAfterDays":1}}}`), metav1.DryRunAll)
 	if err == nil && (patched.Spec.API == nil || patched.Spec.API.RotateAfterDays == nil) {
@@ -179,6 +184,7 @@ func (r *rotation) request(ctx context.Context) error {
 			return err
 		}
 	}
+
 	_, err := r.patch(ctx, fmt.Appendf(nil, `{"metadata":{"uid":%q,"annotations":{%q:%q}}}`,
 		r.peering.UID, v1alpha1.AnnotationRotateCredential, rand.Text()))
 	r.steps.Changed = err == nil
@@ -211,15 +217,18 @@ func pendingAtConsumer(ref cluster.KubeconfigRef, before, p *v1alpha1.Peering, e
 	if name := credentialName(p); name != credentialName(before) && name != v1alpha1.RenewalSecret {
 		return nil
 	}
+
 	if c := peerings.Condition(p, v1alpha1.ConditionCredentialRotated); c != nil && c.Status == metav1.ConditionFalse {
 		isNew := meta.FindStatusCondition(before.Status.Conditions, c.Type) == nil
 		failure := notTrue(ref, p, c.Type)
 		failure.failed = elapsed >= retryPeriod || (isNew && c.Reason == v1alpha1.ReasonRotationUnsupported)
 		return failure
 	}
+
 	if !peerings.IsConditionTrue(p, v1alpha1.ConditionAuthenticated) {
 		return notTrue(ref, p, v1alpha1.ConditionAuthenticated)
 	}
+
 	return &pending{message: "the controller has not replaced the credential",
 		action: "The request stays in effect. Check that the controller is up to date, and read its log: " + ref.ControllerLogs()}
 }
@@ -236,6 +245,7 @@ func (r *rotation) waitForTenant(ctx context.Context, before *v1alpha1.Peering) 
 	if err != nil {
 		return "", err
 	}
+
 	tenant := r.peering.Status.Tenant
 	r.result.TenantCredential = &credential{tenant.RenewalSecretName, tenant.CredentialIssueTime}
 	return tenant.RenewalSecretName, nil

@@ -31,11 +31,13 @@ func (r *revocation) runningAPIServers(ctx context.Context) (identities []string
 	if err != nil {
 		return nil, err
 	}
+
 	for _, l := range leases.Items {
 		if l.Spec.HolderIdentity != nil && l.Spec.RenewTime != nil && r.cluster.Clock.Now().Sub(l.Spec.RenewTime.Time) < apiServerTimeout {
 			identities = append(identities, *l.Spec.HolderIdentity)
 		}
 	}
+
 	if len(identities) == 0 {
 		return nil, errors.New("no API server has a Lease in kube-system")
 	}
@@ -50,15 +52,18 @@ func (r *revocation) earlierAPIServers(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	since := peerings.Condition(r.peering, v1alpha1.ConditionTenantReady).LastTransitionTime.UTC().Format(time.RFC3339)
 	if recorded := strings.Fields(r.peering.Annotations[v1alpha1.AnnotationRevokedAt]); len(recorded) > 1 && recorded[0] == since {
 		return slices.DeleteFunc(running, func(identity string) bool { return !slices.Contains(recorded, identity) }), nil
 	}
+
 	patched, err := r.patch(ctx, fmt.Appendf(nil, `{"metadata":{"uid":%q,"annotations":{%q:%q}}}`, r.peering.UID, v1alpha1.AnnotationRevokedAt,
 		since+" "+strings.Join(running, " ")))
 	if err != nil {
 		return nil, err
 	}
+
 	r.peering = patched
 	r.steps.Changed = true
 	return running, nil
@@ -74,6 +79,7 @@ func (r *revocation) checkRestarted(ctx context.Context) (string, error) {
 	if err := r.waitForAccessEnded(ctx); err != nil {
 		return "", err
 	}
+
 	switch earlier, err := r.earlierAPIServers(ctx); {
 	case err != nil:
 		return "", console.Problemf("Restart every API server, and then add --force.",
@@ -83,5 +89,6 @@ func (r *revocation) checkRestarted(ctx context.Context) (string, error) {
 			"If you have done that since the revocation, or if nothing was stolen, add --force.",
 			"%s of %s may not have restarted since the revocation, and %s", console.Plural(len(earlier), "API server"), r.cluster.Title(), risk)
 	}
+
 	return "the API servers have restarted", nil
 }

@@ -84,9 +84,11 @@ func lists() (all []list) {
 	for _, name := range []string{"peerings", "offloadpolicies", "migrations", "volumetransfers"} {
 		all = append(all, list{name: name, resource: v1alpha1.GroupVersion.WithResource(name)})
 	}
+
 	for _, name := range []string{"serviceexports", "serviceimports"} {
 		all = append(all, list{name: name, resource: schema.GroupVersion(mcs.GroupVersion).WithResource(name)})
 	}
+
 	core := corev1.SchemeGroupVersion.WithResource
 	apps := schema.GroupVersion{Group: "apps", Version: "v1"}.WithResource
 	all = append(all,
@@ -98,6 +100,7 @@ func lists() (all []list) {
 			all = append(all, list{name: path.Join(namespace, resource.Resource), resource: resource, namespace: namespace})
 		}
 	}
+
 	return all
 }
 
@@ -107,11 +110,13 @@ func (b *Bundle) Collect(ctx context.Context, c *cluster.Cluster, dir string) {
 	if b.record(dir, err) || b.record(dir, b.addVersions(ctx, c, dir)) {
 		return
 	}
+
 	for _, l := range lists() {
 		listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		l.options.Limit = maxObjects
 		found, err := client.Resource(l.resource).Namespace(l.namespace).List(listCtx, l.options)
 		cancel()
+
 		name := path.Join(dir, l.name)
 		if apierrors.IsNotFound(err) || b.record(name, err) { // a CRD need not be installed
 			continue
@@ -119,6 +124,7 @@ func (b *Bundle) Collect(ctx context.Context, c *cluster.Cluster, dir string) {
 		if found.GetContinue() != "" {
 			b.record(name, fmt.Errorf("only the first %d objects are included", maxObjects))
 		}
+
 		objects := []any{}
 		for _, o := range found.Items {
 			unstructured.RemoveNestedField(o.Object, "status", "images") // of a Node
@@ -126,6 +132,7 @@ func (b *Bundle) Collect(ctx context.Context, c *cluster.Cluster, dir string) {
 		}
 		b.Add(name, objects)
 	}
+
 	b.addLogs(ctx, c, dir, v1alpha1.SystemNamespace)
 	b.addLogs(ctx, c, dir, v1alpha1.AgentNamespace)
 }
@@ -208,6 +215,7 @@ func (b *Bundle) Write(w io.Writer) error {
 	for name, document := range b.documents {
 		b.documents[name] = r.removeFields("", document)
 	}
+
 	scrub := r.scrubber()
 	files := map[string]string{}
 	for name, document := range b.documents {
@@ -217,12 +225,15 @@ func (b *Bundle) Write(w io.Writer) error {
 		}
 		files[name] = string(text)
 	}
+
 	for name, text := range b.logs {
 		files[name] = scrub(text)
 	}
+
 	if len(b.Missing) > 0 {
 		files["missing.txt"] = scrub(strings.Join(b.Missing, "\n") + "\n")
 	}
+
 	compressed := gzip.NewWriter(w)
 	archive := tar.NewWriter(compressed)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -234,5 +245,6 @@ func (b *Bundle) Write(w io.Writer) error {
 			return err
 		}
 	}
+
 	return errors.Join(archive.Close(), compressed.Close())
 }

@@ -29,26 +29,32 @@ func TestWrite_Redacts(t *testing.T) {
 `), &objects); err != nil {
 		t.Fatal(err)
 	}
+
 	b := Bundle{logs: map[string]string{"a.log": `{"msg":"kept-log","env":"SECRET-in-env","header":"Bearer SECRET123","token":"eyJSECRET.SECRET.SECRET",` +
 		`"url":"Get \"http://host/?q=SECRET\": kept-error","key":"` + key + `"}` +
 		"\n-----BEGIN EC PRIVATE KEY-----\nSECRET\n-----END EC PRIVATE KEY-----\nkept-line\n-----BEGIN PRIVATE KEY-----\nSECRET"}}
 	b.Add("objects", objects)
+
 	var archive bytes.Buffer
 	if err := b.Write(&archive); err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := gzip.NewReader(&archive)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := io.ReadAll(r)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := strings.ReplaceAll(string(data), "\x00", "")
 	if strings.Contains(text, "SECRET") {
 		t.Errorf("the bundle has a secret:\n%s", text)
 	}
+
 	for _, kept := range []string{"annotation", "name", "flag", "host", "gate", "message", "log", "error", "line"} {
 		if !strings.Contains(text, "kept-"+kept) {
 			t.Errorf("the bundle lacks kept-%s:\n%s", kept, text)

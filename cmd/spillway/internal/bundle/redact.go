@@ -41,6 +41,7 @@ func (r *redactor) removeFields(key string, value any) any {
 			}
 		}
 	}
+
 	return value
 }
 
@@ -74,6 +75,7 @@ func (r *redactor) scrubber() func(string) string {
 	for _, value := range slices.Compact(r.removed) {
 		pairs = append(pairs, value, redacted)
 	}
+
 	replacer := strings.NewReplacer(pairs...)
 	return func(text string) string {
 		text = replacer.Replace(text)
@@ -100,5 +102,6 @@ func mapStrings(value any, f func(string) string) any {
 			v[name] = mapStrings(v[name], f)
 		}
 	}
+
 	return value
 }

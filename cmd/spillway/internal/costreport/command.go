@@ -94,6 +94,7 @@ func (o options) source(flags *pflag.FlagSet, now time.Time) (func(context.Conte
 	if err := cluster.CheckNamespace(o.namespace); err != nil {
 		return nil, err
 	}
+
 	if !flags.Changed("prometheus") {
 		for _, name := range []string{"since", "from", "to", "selector", "prometheus-token-file"} {
 			if flags.Changed(name) {
@@ -102,10 +103,12 @@ func (o options) source(flags *pflag.FlagSet, now time.Time) (func(context.Conte
 		}
 		return func(ctx context.Context) (report, error) { return currentRates(ctx, o.local, o.namespace) }, nil
 	}
+
 	p, err := o.period(now)
 	if err != nil {
 		return nil, err
 	}
+
 	server, err := newPrometheus(o)
 	return func(ctx context.Context) (report, error) { return server.totals(ctx, p, o.namespace) }, err
 }
@@ -125,18 +128,21 @@ func (o options) period(now time.Time) (p period, err error) {
 	if o.since != "" && o.from != "" {
 		return p, console.Usagef("Use one of them.", "--since and --from both set the start of the period")
 	}
+
 	p.To = now
 	if o.to != "" {
 		if p.To, err = parseTime("to", o.to, now.Location()); err != nil {
 			return p, err
 		}
 	}
+
 	length := model.Duration(defaultPeriod)
 	if o.since != "" {
 		if length, err = model.ParseDuration(o.since); err != nil {
 			return p, console.Usagef("Use a duration like 90m, 24h or 7d.", "--since %q is not a duration", o.since)
 		}
 	}
+
 	p.From = p.To.Add(-time.Duration(length))
 	if o.from != "" {
 		if p.From, err = parseTime("from", o.from, now.Location()); err != nil {
@@ -146,6 +152,7 @@ func (o options) period(now time.Time) (p period, err error) {
 	if p.To.After(now) {
 		p.To = now
 	}
+
 	p.From = p.From.Truncate(time.Second)
 	p.To = p.To.Truncate(time.Second)
 	if !p.From.Before(p.To) {

@@ -38,10 +38,12 @@ func newCluster(t *testing.T) *clustertest.Clusters {
   prices: {currency: USD, cpuHour: "0.04", gibHour: "0.005"}, pools: [{name: eu, prices: {currency: EUR, cpuHour: "0.001"}}]}},
   status: {nodes: [{name: cloud}, {name: cloud.eu, pool: eu}]}}`)
 	c.Home.PutYAML(t, "/apis/spillway.dev/v1alpha1/peerings/lab", `{metadata: {name: lab}, spec: {borrow: {}}, status: {nodes: [{name: lab}]}}`)
+
 	for name, labels := range map[string]string{"real": "", "cloud": "spillway.dev/peer: cloud", "lab": "spillway.dev/peer: lab",
 		"cloud.eu": "spillway.dev/peer: cloud, spillway.dev/pool: eu"} {
 		c.Home.PutYAML(t, "/api/v1/nodes/"+name, fmt.Sprintf("{metadata: {name: %s, labels: {%s}}}", name, labels))
 	}
+
 	for i, pod := range [][3]string{
 		{"shop", "cloud", "cpu: 2, memory: 4Gi"}, {"shop", "cloud", "cpu: 500m"}, {"shop", "real", "cpu: 8"}, {"shop", "lab", "cpu: 1"},
 		{"ml", "cloud", "cpu: 10, nvidia.com/gpu: 1"}, {"ml", "cloud.eu", "cpu: 1"}, {"train", "cloud", "nvidia.com/gpu: 1"},
@@ -123,6 +125,7 @@ func TestBadInput(t *testing.T) {
 		}
 	}))
 	defer server.Close()
+
 	for args, want := range map[string]string{
 		"-o wide":                                    "Use json, yaml, csv.",
 		"-n Shop":                                    "not a valid namespace name",
@@ -158,10 +161,12 @@ func TestPrometheus_SendsTokenAndQuotesSelector(t *testing.T) {
 	requests := make(chan *http.Request, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { requests <- r }))
 	defer server.Close()
+
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte("from-file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv(tokenEnv, "from-env")
 	for token, args := range map[string][]string{"from-env": nil, "from-file": {"--prometheus-token-file", file}} {
 		execute(t, append(args, "--prometheus", server.URL+"/prefix/", "--selector", `cluster=a"} or {b="\`, "--selector", "env=x,y")...)
@@ -169,6 +174,7 @@ func TestPrometheus_SendsTokenAndQuotesSelector(t *testing.T) {
 		if got := r.Header.Get("Authorization"); got != "Bearer "+token || r.URL.Path != "/prefix/api/v1/query_range" {
 			t.Errorf("got a request for %s with %q, want the token %s", r.URL.Path, got, token)
 		}
+
 		query := r.FormValue("query")
 		want := `{cluster="a\"} or {b=\"\\",env="x,y"}`
 		if !strings.Contains(query, want) {
@@ -204,17 +210,21 @@ func TestTotals_AsCSV(t *testing.T) {
 	for id := range costs {
 		usage[id] = 3600
 	}
+
 	for _, namespace := range []string{"=1+1", "+1", "-1", "@x", "\t=1", "\r=2", " =3", "a;=4"} {
 		usage[id(namespace, cost.Memory, cost.Unknown, 1)] = 7200
 	}
+
 	var out bytes.Buffer
 	if err := newReport(&period{}, sumByKey(usage, costs), nil).printCSV(&out); err != nil {
 		t.Fatal(err)
 	}
+
 	want := "namespace,peer,pool,cpu_hours,gib_hours,gpu_hours,cost,currency,unpriced\n"
 	for _, cell := range []string{"' =1", "' =2", "' =3", "'+1", "'-1", "'=1+1", "'@x", "a =4"} {
 		want += cell + ",cloud,,0,2,0,unknown,,memory\n"
 	}
+
 	want += "free,cloud,,1,0,0,0,USD,\nshop,cloud,,1,0,0.5,4,EUR,gpu\nshop,cloud,,2,0,0,3,USD,\n"
 	if diff := cmp.Diff(want, out.String()); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

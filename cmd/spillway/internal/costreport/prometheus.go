@@ -39,6 +39,7 @@ func newPrometheus(o options) (*prometheus, error) {
 	if address.User != nil {
 		return nil, console.Usagef("Use --prometheus-token-file or $"+tokenEnv+".", "--prometheus must not contain credentials")
 	}
+
 	var matchers []string
 	for _, pair := range o.selector {
 		name, value, found := strings.Cut(pair, "=")
@@ -47,6 +48,7 @@ func newPrometheus(o options) (*prometheus, error) {
 		}
 		matchers = append(matchers, name+"="+strconv.Quote(value)) // PromQL has the string literals of Go
 	}
+
 	token := os.Getenv(tokenEnv)
 	if o.tokenFile != "" {
 		data, err := os.ReadFile(o.tokenFile)
@@ -83,14 +85,17 @@ func (p *prometheus) queryRange(ctx context.Context, query string, in period, st
 func (p *prometheus) get(ctx context.Context, endpoint string, parameters url.Values) ([]series, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url.JoinPath("api/v1", endpoint).String(), nil)
 	if err != nil {
 		return nil, err
 	}
+
 	request.URL.RawQuery = parameters.Encode()
 	if p.token != "" {
 		request.Header.Set("Authorization", "Bearer "+p.token)
 	}
+
 	// A redirect usually leads to a login page, and must not get the token.
 	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	response, err := client.Do(request)
@@ -107,6 +112,7 @@ func (p *prometheus) decode(response *http.Response) ([]series, error) {
 		Warnings      []string
 		Data          struct{ Result []series }
 	}
+
 	err := json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes)).Decode(&body)
 	switch {
 	case response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden:
@@ -118,6 +124,7 @@ func (p *prometheus) decode(response *http.Response) ([]series, error) {
 		return nil, console.Problemf("Check the URL and its path prefix.",
 			"the response of %s (%s) is not the result of a Prometheus query", p.url, response.Status)
 	}
+
 	for _, warning := range body.Warnings {
 		if text := console.Sentence("Prometheus warns: " + warning); !slices.Contains(p.warnings, text) {
 			p.warnings = append(p.warnings, text)

@@ -26,10 +26,12 @@ func currentRates(ctx context.Context, ref cluster.KubeconfigRef, namespace stri
 	if err := cluster.Probe(ctx, c); err != nil {
 		return report{}, err
 	}
+
 	peerings, nodes, warnings, err := listPeers(ctx, c, namespace)
 	if err != nil {
 		return report{}, err
 	}
+
 	var pods []*corev1.Pod
 	for _, node := range nodes {
 		listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -43,6 +45,7 @@ func currentRates(ctx context.Context, ref cluster.KubeconfigRef, namespace stri
 		}
 		pods = append(pods, cluster.Pointers(list.Items)...)
 	}
+
 	var rows []row
 	for _, rate := range cost.Rates(peerings, nodes, pods) {
 		r := row{Key: rate.Key, Pods: rate.Pods, Usage: rate.Requests, Unpriced: rate.Unpriced}
@@ -52,6 +55,7 @@ func currentRates(ctx context.Context, ref cluster.KubeconfigRef, namespace stri
 		}
 		rows = append(rows, r)
 	}
+
 	return newReport(nil, rows, warnings), nil
 }
 
@@ -60,6 +64,7 @@ func currentRates(ctx context.Context, ref cluster.KubeconfigRef, namespace stri
 func listPeers(ctx context.Context, c *cluster.Cluster, namespace string) (peerings []*v1alpha1.Peering, nodes []*corev1.Node, warnings []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	live := c.Read(ctx)
 	peerings, peeringsKnown := live.Peerings()
 	nodes, nodesKnown := live.VirtualNodes()
@@ -69,6 +74,7 @@ func listPeers(ctx context.Context, c *cluster.Cluster, namespace string) (peeri
 		nodes = podview.VirtualNodes(podview.Cluster{}.PeersByNode(pods))
 		warnings = []string{"You may not list nodes, so pods on a virtual node with a custom name are missing."}
 	}
+
 	const action = "Ask an administrator to bind the ClusterRole spillway-view to you with a ClusterRoleBinding, or use --prometheus."
 	switch {
 	case live.Err() != nil:
@@ -81,5 +87,6 @@ func listPeers(ctx context.Context, c *cluster.Cluster, namespace string) (peeri
 	case !nodesKnown:
 		return peerings, cost.NodesOf(state.Values(peerings)), nil, nil
 	}
+
 	return peerings, nodes, nil, nil
 }

@@ -80,13 +80,16 @@ func (r report) cells(row row, decimals int, amount func(float64) string) []stri
 	if r.Period == nil {
 		cells = append(cells, strconv.Itoa(row.Pods))
 	}
+
 	for _, resource := range cost.Resources() {
 		cells = append(cells, formatNumber(row.Usage[resource], decimals))
 	}
+
 	text := cost.Unknown
 	if row.Cost != nil {
 		text = amount(*row.Cost)
 	}
+
 	var unpriced []string
 	for _, resource := range row.Unpriced {
 		unpriced = append(unpriced, string(resource))
@@ -125,6 +128,7 @@ func (r report) printTable(w io.Writer) error {
 		_, err := fmt.Fprintln(w, text)
 		return err
 	}
+
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, strings.ToUpper(strings.ReplaceAll(strings.Join(r.header(), "\t"), "_", "-")))
 	for _, row := range r.Rows {
@@ -134,9 +138,11 @@ func (r report) printTable(w io.Writer) error {
 		}
 		fmt.Fprintln(table, strings.Join(cells, "\t"))
 	}
+
 	if err := table.Flush(); err != nil {
 		return err
 	}
+
 	_, err := fmt.Fprintf(w, "\n%s\n", r.summary())
 	return err
 }
@@ -147,10 +153,12 @@ func (r report) summary() string {
 	for _, currency := range slices.Sorted(maps.Keys(r.Totals)) {
 		totals = append(totals, formatMoney(r.Totals[currency])+" "+currency)
 	}
+
 	label := "Total per hour"
 	if r.Period != nil {
 		label = "Total " + r.Period.String()
 	}
+
 	text := label + ": " + cmp.Or(lowerBound(strings.Join(totals, " and "), !r.Complete && len(totals) > 0), cost.Unknown)
 	if !r.Complete {
 		text += "\nSome requests have no known price. A price in spec.borrow.prices of a Peering applies from when it is set."

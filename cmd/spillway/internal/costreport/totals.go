@@ -40,14 +40,17 @@ func (p *prometheus) totals(ctx context.Context, in period, namespace string) (r
 	if err != nil {
 		return report{}, err
 	}
+
 	usage, err := p.increase(ctx, cost.MetricSeconds, in)
 	if err != nil {
 		return report{}, err
 	}
+
 	costs, err := p.increase(ctx, cost.MetricCost, in)
 	if err != nil {
 		return report{}, err
 	}
+
 	maps.DeleteFunc(usage, func(id counterID, seconds float64) bool {
 		return seconds <= 0 || (namespace != "" && id.Namespace != namespace)
 	})
@@ -61,15 +64,18 @@ func (p *prometheus) increase(ctx context.Context, metric string, in period) (ma
 	if err != nil {
 		return nil, err
 	}
+
 	first, err := p.extreme(ctx, "min", metric, in)
 	if err != nil {
 		return nil, err
 	}
+
 	earlier := period{in.From.Add(-lookback), in.From}
 	before, err := p.extreme(ctx, "max", metric, earlier)
 	if err != nil {
 		return nil, err
 	}
+
 	for id := range last {
 		start, found := before[id]
 		if !found && id.since < earlier.From.Unix() {
@@ -87,6 +93,7 @@ func (p *prometheus) extreme(ctx context.Context, function, metric string, in pe
 	if err != nil {
 		return nil, err
 	}
+
 	values := map[counterID]float64{}
 	for _, s := range result {
 		labels := s.Metric
@@ -96,6 +103,7 @@ func (p *prometheus) extreme(ctx context.Context, function, metric string, in pe
 			return nil, console.Problemf("Check that no relabeling rule changes this metric.",
 				"a series of %s has no label since, or no finite value", metric)
 		}
+
 		id := counterID{
 			Key:      cost.Key{Namespace: cmp.Or(labels["exported_namespace"], labels["namespace"]), Peer: labels["peer"], Pool: labels["pool"]},
 			resource: cost.Resource(labels["resource"]), currency: labels["currency"], since: since,
@@ -104,6 +112,7 @@ func (p *prometheus) extreme(ctx context.Context, function, metric string, in pe
 			values[id] = value
 		}
 	}
+
 	return values, nil
 }
 
@@ -115,6 +124,7 @@ func sumByKey(usage, costs map[counterID]float64) (rows []row) {
 		}
 		return 1
 	}
+
 	first := 0 // the first row of the current key
 	for _, id := range slices.SortedFunc(maps.Keys(usage), func(a, b counterID) int {
 		return cmp.Or(a.Compare(b.Key), unpriced(a)-unpriced(b), cmp.Compare(a.currency, b.currency),
@@ -124,6 +134,7 @@ func sumByKey(usage, costs map[counterID]float64) (rows []row) {
 			first = len(rows)
 			rows = append(rows, row{Key: id.Key, Usage: cost.Amounts{}})
 		}
+
 		r := &rows[first]
 		if amount, priced := costs[id]; priced {
 			if last := rows[len(rows)-1]; last.Cost != nil && last.Currency != id.currency {
@@ -138,6 +149,7 @@ func sumByKey(usage, costs map[counterID]float64) (rows []row) {
 		}
 		r.Usage[id.resource] += usage[id] / time.Hour.Seconds()
 	}
+
 	return rows
 }
 
@@ -157,10 +169,12 @@ func (p *prometheus) checkCoverage(ctx context.Context, in period) (warnings []s
 	if gaps := findGaps(present[0].Values, in, step); len(gaps) > 0 {
 		warnings = append(warnings, "The totals may be incomplete: Prometheus has no data "+console.JoinMessages(gaps)+".")
 	}
+
 	leaders, err := p.queryRange(ctx, fmt.Sprintf("count(%s%s)", cost.MetricFailing, p.matchers), in, step)
 	if err != nil || len(leaders) == 0 {
 		return warnings, err
 	}
+
 	// The series of a leader that has vanished can overlap with that of its successor for the lookback.
 	several := len(slices.DeleteFunc(slices.Clone(leaders[0].Values), func(v model.SamplePair) bool { return v.Value < 2 }))
 	if several == len(leaders[0].Values) || time.Duration(several-2)*step > 3*lookback {
@@ -180,6 +194,7 @@ func findGaps(values []model.SamplePair, in period, step time.Duration) (gaps []
 		}
 		previous = at
 	}
+
 	if previous.Before(in.To) {
 		gaps = append(gaps, period{previous, in.To}.String())
 	}

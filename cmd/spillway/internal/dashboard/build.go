@@ -27,6 +27,7 @@ func buildState(s *snapshot) state {
 	if s.loading {
 		return out
 	}
+
 	inv := newInventory(s)
 	overview := status.Summarize(statusObjects(s, inv), "")
 	out.Version = overview.Version
@@ -34,11 +35,13 @@ func buildState(s *snapshot) state {
 	if s.has(resourcePods) {
 		out.Namespaces = slices.DeleteFunc(slices.Clone(out.Namespaces), func(ns string) bool { return slices.Contains(s.forbiddenNamespaces, ns) })
 	}
+
 	for _, resource := range slices.Sorted(maps.Keys(s.availability)) {
 		if s.availability[resource] == forbidden {
 			out.Forbidden = append(out.Forbidden, resource)
 		}
 	}
+
 	out.Problems = sortProblems(slices.Concat(overview.Problems(), accessProblems(s, inv)), s.flags)
 	out.Workloads = inv.workloads()
 	out.Home = buildHome(s.nodes, out.Workloads)
@@ -46,12 +49,14 @@ func buildState(s *snapshot) state {
 	if s.has(resourcePeerings) && len(out.Peers) == 0 {
 		out.PeerCommand = s.flags.WithContext(s.context).Spillway("peer") + " --remote-context OTHER"
 	}
+
 	out.Pools = buildPools(overview, s.scope.namespaces != nil || !s.has(resourcePods))
 	out.Migrations = buildMigrations(s.migrations)
 	out.Services = buildServices(s)
 	out.Cost = buildCost(s, inv)
 	out.Tenants = inv.tenantNamespaces(s.peerings)
 	out.Policies = buildPolicies(s.policies)
+
 	for _, h := range overview.Handovers {
 		out.Handovers = append(out.Handovers, h.Lines()...)
 	}
@@ -70,6 +75,7 @@ func buildPolicies(policies []v1alpha1.OffloadPolicy) (all []policy) {
 		}
 		all = append(all, row)
 	}
+
 	return all
 }
 
@@ -80,11 +86,13 @@ func statusObjects(s *snapshot, inv inventory) status.Objects {
 	if s.has(resourceLeases) && s.availability[resourcePeerings] != notServed {
 		o.ControllerAlive, o.ControllerReason = cluster.CheckLease(s.lease, s.now)
 	}
+
 	for _, node := range s.nodes {
 		if node.Labels[v1alpha1.LabelPeer] != "" {
 			o.Nodes = append(o.Nodes, *node)
 		}
 	}
+
 	o.Services = &services.Objects{Exports: s.exports, Imports: slices.DeleteFunc(slices.Clone(s.imports),
 		func(i mcs.ServiceImport) bool { return !metav1.HasLabel(i.ObjectMeta, v1alpha1.LabelExchange) })}
 	return o
@@ -100,6 +108,7 @@ func buildHome(nodes []*corev1.Node, workloads []workload) (h home) {
 			h.ReadyNodes++
 		}
 	}
+
 	for _, w := range workloads {
 		h.Pods = h.Pods + w.Home
 		h.Unscheduled = h.Unscheduled + w.Unscheduled
@@ -115,11 +124,13 @@ func buildPeers(s *snapshot, overview status.Overview, workloads []workload) []p
 			pods[name] = 0
 		}
 	}
+
 	for _, w := range workloads {
 		for name, count := range w.Peers {
 			pods[name] += count
 		}
 	}
+
 	var all []peer
 	for i, r := range overview.Peerings {
 		p := peer{Name: r.Name, Role: r.Role, Ready: r.Ready, Removing: r.Removing, Cordoned: r.Cordoned, Pods: pods[r.Name],
@@ -127,16 +138,20 @@ func buildPeers(s *snapshot, overview status.Overview, workloads []workload) []p
 		if c := meta.FindStatusCondition(s.peerings[i].Status.Conditions, v1alpha1.ConditionReady); c != nil && c.Status != metav1.ConditionTrue {
 			p.Reason = c.Reason
 		}
+
 		p.Unreachable = r.Borrowed != nil && r.Borrowed.Stale
 		if r.Shared != nil {
 			p.Hosted = r.Shared.Pods
 		}
+
 		all = append(all, p)
 		delete(pods, r.Name)
 	}
+
 	for name, count := range pods {
 		all = append(all, peer{Name: name, Role: peerings.RoleBorrow, Ready: string(metav1.ConditionUnknown), Pods: count})
 	}
+
 	slices.SortFunc(all, func(a, b peer) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
@@ -145,6 +160,7 @@ func buildTunnel(r *status.TunnelRow) *tunnel {
 	if r == nil {
 		return nil
 	}
+
 	t := &tunnel{State: r.Summary(), Paths: len(r.Paths)}
 	for _, path := range r.Paths {
 		t.ReceivedBytes = t.ReceivedBytes + path.ReceivedBytes
@@ -152,6 +168,7 @@ func buildTunnel(r *status.TunnelRow) *tunnel {
 		if !path.Up {
 			continue
 		}
+
 		t.PathsUp = t.PathsUp + 1
 		t.LossPercent = max(t.LossPercent, path.LossPercent)
 		if path.RTTMicros >= t.RTTMicros {
@@ -159,6 +176,7 @@ func buildTunnel(r *status.TunnelRow) *tunnel {
 			t.Transport = path.Transport
 		}
 	}
+
 	return t
 }
 
@@ -175,6 +193,7 @@ func buildPools(overview status.Overview, partial bool) (all []pool) {
 			if row.Name != "" {
 				p.Nodes = &row.Nodes
 			}
+
 			for _, name := range row.Resources() {
 				c := capacity{Name: string(name), Used: amount(row.Used, name), Free: amount(row.Free, name), CanGrowTo: amount(row.CanGrowTo, name)}
 				if row.Capacity.CanGrow() {
@@ -187,6 +206,7 @@ func buildPools(overview status.Overview, partial bool) (all []pool) {
 			all = append(all, p)
 		}
 	}
+
 	return all
 }
 
@@ -222,6 +242,7 @@ func buildServices(s *snapshot) (all []service) {
 	for i := range s.peerings {
 		clusters.LocalID = cmp.Or(clusters.LocalID, s.peerings[i].Status.ClusterID)
 	}
+
 	for _, r := range services.BuildRows(s.exports, s.imports, s.endpoints, clusters) {
 		if !s.has(resourceEndpointSlices) {
 			r.Ready = nil // unknown, not zero

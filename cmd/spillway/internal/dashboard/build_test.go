@@ -132,6 +132,7 @@ func TestBuildState(t *testing.T) {
 	broken.availability[resourceLeases] = listed
 	broken.peerings[0].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: "False", Reason: "Unreachable"},
 		{Type: v1alpha1.ConditionTunnelUp, Status: "False", Reason: v1alpha1.ReasonStarting, Message: "no handshake yet"}}
+
 	got := map[string]string{}
 	for name, s := range map[string]*snapshot{
 		"loading":                      {context: "home", loading: true},
@@ -187,6 +188,7 @@ func TestBuildState_MigratedPodIsDown(t *testing.T) {
 		p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
 		p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse, Message: "the probe fails"}}
 	}))
+
 	problems := buildState(s).Problems
 	if !slices.ContainsFunc(problems, func(p status.Problem) bool {
 		return p.Subject == "Pod shop/db-0" && strings.Contains(p.Message, "migrated to cloud") && strings.Contains(p.Message, "the probe fails")
@@ -202,6 +204,7 @@ func TestPodProblems(t *testing.T) {
 			p.Status.Conditions = []corev1.PodCondition{{Type: v1alpha1.PodConditionOffloaded, Status: "False", Reason: reason}}
 		}
 	}
+
 	crashes := func(p *corev1.Pod) {
 		p.Status.ContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}}}}
 	}
@@ -213,6 +216,7 @@ func TestPodProblems(t *testing.T) {
 	for _, p := range status.Summarize(statusObjects(s, newInventory(s)), "").FailingPods {
 		got = append(got, p.Subject+": "+p.Message)
 	}
+
 	want := []string{
 		"Deployment crashes/web: Pod web-1 does not run in cloud: CrashLoopBackOff. In total, 2 pods of this workload fail in peers.",
 		"Deployment refused/web: Pod web-1 does not run in cloud: RefusedByProvider.",
@@ -245,6 +249,7 @@ func TestInventory_WithoutNodes(t *testing.T) {
 			if tc.peering != nil {
 				s = newSnapshot(tc.pod, tc.peering).forbid(resourceNodes)
 			}
+
 			inv := newInventory(s)
 			peer := inv.peerOf[tc.pod.Spec.NodeName]
 			problems := accessProblems(s, inv)
@@ -263,6 +268,7 @@ func TestBuildState_Migrations(t *testing.T) {
 			m.Status.CompletionTime = ptr.To(clustertest.Ago(ago))
 		}
 	}
+
 	for name, tc := range map[string]struct {
 		change                func(*v1alpha1.Migration)
 		steps, gates, problem string
@@ -291,15 +297,18 @@ func TestBuildState_Migrations(t *testing.T) {
 			for _, s := range got.Migrations[0].Steps {
 				steps = append(steps, s.State)
 			}
+
 			for _, g := range got.Migrations[0].Gates {
 				gates = append(gates, g.State)
 				if strings.Contains(g.Check, "hunter2") {
 					t.Errorf("%s: the gate shows a password: %s", name, g.Check)
 				}
 			}
+
 			for _, p := range got.Problems {
 				problems = append(problems, p.Severity)
 			}
+
 			if strings.Join(steps, " ") != tc.steps || strings.Join(gates, " ") != tc.gates || strings.Join(problems, " ") != tc.problem {
 				t.Errorf("%s: got steps %q, gates %q and problems %v", name, steps, gates, got.Problems)
 			}
@@ -315,6 +324,7 @@ func TestBuildTunnel_SumsPaths(t *testing.T) {
 		{"rttMicros":5000,"lossPercent":100,"receivedBytes":4,"sentBytes":40}]}`), &row); err != nil {
 		t.Fatal(err)
 	}
+
 	want := tunnel{State: "up", Paths: 3, PathsUp: 2, Transport: "TLS", RTTMicros: 900, LossPercent: 3, ReceivedBytes: 7, SentBytes: 70}
 	if got := *buildTunnel(&row); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -355,19 +365,23 @@ func BenchmarkPublish(b *testing.B) {
 	for i := range 100 {
 		objects = append(objects, ptr.To(clustertest.RealNode(fmt.Sprint("node-", i))))
 	}
+
 	for i := range 10000 {
 		node := []string{"spillway-cloud", fmt.Sprint("node-", i%100)}[i/500%2]
 		objects = append(objects, webPod(fmt.Sprint("team-", i%50), fmt.Sprint("pod-", i), node, ownedBy("StatefulSet", fmt.Sprint("app-", i%500))))
 	}
+
 	c := newCache("home", cluster.KubeconfigRef{})
 	stored := map[string]runtime.Object{}
 	for _, object := range objects {
 		stored[keyOf(object)] = strip(object)
 	}
+
 	nodes := c.reset(scope{}, []source{{collectionKey: collectionKey{resource: resourceNodes}}})[0]
 	c.update(func() { nodes.replace(listed, stored) })
 	p := newPublisher(c)
 	b.ReportAllocs()
+
 	for b.Loop() {
 		p.publish()
 	}

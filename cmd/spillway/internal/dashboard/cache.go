@@ -98,6 +98,7 @@ func (c *cache) reset(s scope, sources []source) (collections []*collection) {
 			}
 			collections = append(collections, next)
 		}
+
 		c.scope = s
 		c.collections = collections
 		c.err = nil
@@ -120,6 +121,7 @@ func (c *cache) staleness() *staleness {
 	if c.err != nil {
 		return &staleness{c.syncTime, c.err.Error()}
 	}
+
 	var stale *staleness
 	for _, col := range c.collections {
 		switch {
@@ -129,6 +131,7 @@ func (c *cache) staleness() *staleness {
 			stale = &staleness{c.syncTime, "The API server answers, and the dashboard is catching up."}
 		}
 	}
+
 	return stale
 }
 
@@ -175,6 +178,7 @@ type snapshot struct {
 func (c *cache) snapshot() *snapshot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	s := &snapshot{context: c.context, flags: c.flags, now: c.now, loading: !c.loaded, stale: c.staleness(), scope: c.scope,
 		availability: map[string]availability{}, polled: c.polled}
 	for _, col := range c.collections {
@@ -186,6 +190,7 @@ func (c *cache) snapshot() *snapshot {
 			s.add(col.objects[key])
 		}
 	}
+
 	return s
 }
 

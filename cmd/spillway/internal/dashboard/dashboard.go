@@ -90,6 +90,7 @@ func (o *options) complete() error {
 	if o.port < 0 || o.port > math.MaxUint16 {
 		return console.Usagef("Use a number from 1 to 65535, or omit the flag to get a free port.", "--port %d is not a port", o.port)
 	}
+
 	slices.Sort(o.namespaces)
 	o.namespaces = slices.DeleteFunc(slices.Compact(o.namespaces), func(name string) bool { return name == "" })
 	for _, name := range o.namespaces {
@@ -97,6 +98,7 @@ func (o *options) complete() error {
 			return err
 		}
 	}
+
 	if len(o.namespaces) > maxNamespaces {
 		return console.Usagef("Name fewer, or omit the flag.", "--namespace takes at most %d namespaces", maxNamespaces)
 	}
@@ -166,16 +168,19 @@ func announce(term console.Terminal, opts options, contextName string, h *handle
 	if _, err := fmt.Fprintln(term.Out, h.url()); err != nil {
 		return fmt.Errorf("print the URL: %w", err)
 	}
+
 	fmt.Fprintf(term.Err, "Serving the dashboard of context %s. Press Ctrl-C to stop.\n", contextName)
 	if opts.noBrowser || !console.StyleFor(term.Out).TTY {
 		return nil
 	}
+
 	// Other users can read a process's arguments, so they must not contain the token.
 	browser := browserCommand(runtime.GOOS, h.newOneTimeURL())
 	if err := browser.Start(); err != nil {
 		fmt.Fprintf(term.Err, "Open the URL in a browser (%s).\n", err)
 		return nil
 	}
+
 	go func() { _ = browser.Wait() }() // the user has the URL if it fails
 	return nil
 }

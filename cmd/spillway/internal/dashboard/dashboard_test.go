@@ -59,12 +59,14 @@ func newFakeAPI(t *testing.T, b behavior) *fakeAPI {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	backend, _ := url.Parse(clusters.Home.URL)
 	api := &fakeAPI{Server: clusters.Home, t: t, behavior: b, kubeconfig: filepath.Join(t.TempDir(), "config"),
 		proxy: &httputil.ReverseProxy{Transport: transport, FlushInterval: -1, ErrorLog: zap.NewStdLog(zap.NewNop()),
 			Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(backend) }}}
 	front := httptest.NewServer(api)
 	t.Cleanup(front.Close)
+
 	config := clientcmdapi.Config{CurrentContext: "home", Clusters: map[string]*clientcmdapi.Cluster{"home": {Server: front.URL}},
 		Contexts: map[string]*clientcmdapi.Context{"home": {Cluster: "home", Namespace: "shop"}}}
 	if err := clientcmd.WriteToFile(config, api.kubeconfig); err != nil {
@@ -93,12 +95,14 @@ func (a *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if match := regexp.MustCompile(`/namespaces/([^/]+)/`).FindStringSubmatch(r.URL.Path); match != nil {
 		namespace = match[1]
 	}
+
 	if timeout, err := time.ParseDuration(r.URL.Query().Get("timeoutSeconds") + "s"); err == nil && !b.frozen {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
 		verb = "watch"
 		r = r.WithContext(ctx)
 	}
+
 	switch resource := path.Base(r.URL.Path); {
 	case b.frozen:
 		<-r.Context().Done()
@@ -174,14 +178,17 @@ func (a *fakeAPI) open(namespaces ...string) *page {
 			a.t.Error(err)
 		}
 	})
+
 	a.t.Cleanup(func() {
 		cancel()
 		group.Wait()
 	})
+
 	var printed struct{ URL string }
 	if err := json.NewDecoder(reader).Decode(&printed); err != nil {
 		a.t.Fatal(err)
 	}
+
 	p := &page{t: a.t, ctx: ctx, url: printed.URL}
 	_, body := p.get("api/events")
 	p.events = bufio.NewScanner(body)
@@ -211,6 +218,7 @@ func (p *page) await(what string, condition func(state) bool) state {
 			}
 		}
 	}
+
 	p.t.Fatalf("no state with %s; the last was %s", what, last)
 	return state{}
 }
@@ -251,6 +259,7 @@ func TestRun_ExplainsWithoutReadingSecrets(t *testing.T) {
 	api.putPod(webPod("shop", "web-1", "spillway-cloud", func(pod *corev1.Pod) {
 		pod.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "db"}}}}
 	}))
+
 	p := api.open()
 	p.await("all objects", isLive)
 	var got explanation
@@ -261,6 +270,7 @@ func TestRun_ExplainsWithoutReadingSecrets(t *testing.T) {
 	if code, _ := p.get("api/explain?namespace=shop&name=gone"); code != http.StatusNotFound {
 		t.Errorf("a missing pod got %d", code)
 	}
+
 	secrets := slices.DeleteFunc(api.Reads(), func(read string) bool { return !strings.Contains(read, "/secrets") })
 	if len(secrets) == 0 || slices.ContainsFunc(secrets, func(read string) bool { return !strings.HasSuffix(read, "(metadata)") }) {
 		t.Errorf("want only metadata of Secrets, got %q", secrets)
@@ -288,6 +298,7 @@ func TestRun_ReportsStaleData(t *testing.T) {
 			if s := p.await(tc.reason, func(s state) bool { return s.Stale != nil && strings.Contains(s.Stale.Reason, tc.reason) }); s.Home.Pods != 1 {
 				t.Errorf("the stale state has %d pods, want 1", s.Home.Pods)
 			}
+
 			api.put("/apis/spillway.dev/v1alpha1/namespaces/shop/migrations/web-to-cloud", clustertest.Migrated(func(m *v1alpha1.Migration) {
 				m.APIVersion = v1alpha1.GroupVersion.String()
 				m.Kind = "Migration"
@@ -307,6 +318,7 @@ func TestRun_ShowsPermittedNamespaces(t *testing.T) {
 			return slices.Contains(namespaces, namespace) || slices.Contains(namespaces, verb+" "+resource)
 		}}
 	}
+
 	for name, tc := range map[string]struct {
 		before, after behavior
 		flag, want    []string
@@ -325,14 +337,17 @@ func TestRun_ShowsPermittedNamespaces(t *testing.T) {
 			if tc.before.allow != nil {
 				api.set(tc.before)
 			}
+
 			for _, namespace := range []string{"shop", "batch", "hr"} {
 				api.putPod(webPod(namespace, "web-1", "spillway-cloud"))
 			}
+
 			p := api.open(tc.flag...)
 			if tc.before.allow != nil {
 				p.await("all objects", isLive)
 				api.set(tc.after)
 			}
+
 			s := p.await("the namespaces", func(s state) bool {
 				return isLive(s) && slices.Equal(s.Namespaces, tc.want) && !slices.Contains(s.Forbidden, resourcePods) &&
 					len(slices.DeleteFunc([]string{resourceNodes, resourcePeerings, resourceLeases},

@@ -141,6 +141,7 @@ func contentType(name string) string {
 	case ".svg":
 		return "image/svg+xml"
 	}
+
 	return "text/plain; charset=utf-8"
 }
 
@@ -150,6 +151,7 @@ func (h *handler) serveEvents(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodHead {
 		return
 	}
+
 	controller := http.NewResponseController(w)
 	event, changed := h.states.latest()
 	for {
@@ -157,6 +159,7 @@ func (h *handler) serveEvents(w http.ResponseWriter, r *http.Request) {
 		if _, err := w.Write(event); err != nil || controller.Flush() != nil {
 			return
 		}
+
 		select {
 		case <-r.Context().Done():
 			return
@@ -174,6 +177,7 @@ func (h *handler) servePods(w http.ResponseWriter, query url.Values) {
 		http.Error(w, "Specify a valid namespace and a kind.", http.StatusBadRequest)
 		return
 	}
+
 	limit := defaultPodLimit
 	if text := query.Get("limit"); text != "" {
 		var err error
@@ -192,6 +196,7 @@ func (h *handler) serveExplain(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "Specify a valid namespace and pod name.", http.StatusBadRequest)
 		return
 	}
+
 	select {
 	case h.explains <- struct{}{}:
 		defer func() { <-h.explains }()
@@ -199,6 +204,7 @@ func (h *handler) serveExplain(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "Too many pods are being explained. Try again in a moment.", http.StatusTooManyRequests)
 		return
 	}
+
 	switch result, err := h.explain(r.Context(), namespace, name); {
 	case err == nil:
 		writeJSON(w, result)

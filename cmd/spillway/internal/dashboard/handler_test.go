@@ -66,6 +66,7 @@ func TestHandler(t *testing.T) {
 			if got := w.Header().Get("Content-Type"); w.Code != tc.code || !strings.HasPrefix(got, tc.contentType) {
 				t.Errorf("%s: got %d %s, want %d %s", name, w.Code, got, tc.code, tc.contentType)
 			}
+
 			for key, want := range map[string]string{"Content-Security-Policy": contentSecurityPolicy, "X-Content-Type-Options": "nosniff",
 				"Referrer-Policy": "no-referrer", "Cache-Control": "no-store", "Cross-Origin-Resource-Policy": "same-origin"} {
 				if got := w.Header().Get(key); got != want {
@@ -86,6 +87,7 @@ func TestHandler_OneTimeURL(t *testing.T) {
 		if code := request(h, "GET", testHost, path).Code; code != http.StatusForbidden {
 			t.Errorf("a second use got %d", code)
 		}
+
 		path = strings.TrimPrefix(h.newOneTimeURL(), "http://"+testHost)
 		<-time.After(oneTimeTTL)
 		if code := request(h, "GET", testHost, path).Code; code != http.StatusForbidden {
@@ -102,10 +104,12 @@ func TestHandler_LimitsExplains(t *testing.T) {
 			<-release
 			return explanation{}, nil
 		}
+
 		call := func() int { return request(h, "GET", testHost, "/"+h.token+"/api/explain?namespace=a&name=b").Code }
 		for range maxExplains {
 			go call()
 		}
+
 		synctest.Wait()
 		busy := call()
 		close(release)
@@ -122,6 +126,7 @@ func TestHandler_StreamsChangesAndPings(t *testing.T) {
 		w := httptest.NewRecorder()
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
+
 		go h.states.run(ctx, defaultIntervals().publish)
 		go func() {
 			for i := range 100 { // within one publish interval
@@ -131,6 +136,7 @@ func TestHandler_StreamsChangesAndPings(t *testing.T) {
 			<-time.After(time.Second)
 			h.states.cache.update(func() {})
 		}()
+
 		h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", h.url()+"api/events", nil))
 		if body := w.Body.String(); strings.Count(body, "event: state\n") != 3 || !strings.Contains(body, "context-99") ||
 			!strings.HasSuffix(body, "event: ping\ndata: {}\n\n") {

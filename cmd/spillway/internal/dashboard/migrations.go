@@ -25,6 +25,7 @@ func buildMigrations(migrations []v1alpha1.Migration) (all []migration) {
 			all = append(all, buildMigration(m))
 		}
 	}
+
 	slices.SortStableFunc(finished, func(a, b *v1alpha1.Migration) int {
 		return cmp.Or(b.Status.CompletionTime, &b.CreationTimestamp).Compare(cmp.Or(a.Status.CompletionTime, &a.CreationTimestamp).Time)
 	})
@@ -41,6 +42,7 @@ func buildMigration(m *v1alpha1.Migration) migration {
 	for i, percent := range row.Steps {
 		out.Steps = append(out.Steps, step{percent, stepState(m, int32(i+1))})
 	}
+
 	for _, t := range row.Transfers {
 		progress := cmp.Or(t.Progress, &v1alpha1.TransferProgress{})
 		if t.Reason == "" {
@@ -49,6 +51,7 @@ func buildMigration(m *v1alpha1.Migration) migration {
 		out.Transfers = append(out.Transfers, transfer{Name: t.Name, PVCs: t.PVCs, Phase: cmp.Or(string(t.Phase), "Pending"),
 			CopiedBytes: progress.CopiedBytes, TotalBytes: progress.TotalBytes, Message: t.Message})
 	}
+
 	return out
 }
 
@@ -64,6 +67,7 @@ func stepState(m *v1alpha1.Migration, number int32) string {
 	case migrate.HasFailed(m):
 		return "failed"
 	}
+
 	return "current"
 }
 
@@ -79,12 +83,14 @@ func buildGates(m *v1alpha1.Migration) []gate {
 		}
 		gates = append(gates, gate{Kind: "HTTP", Check: check})
 	}
+
 	if spec.Prometheus != nil {
 		gates = append(gates, gate{Kind: "Prometheus", Check: spec.Prometheus.Query})
 	}
 	if spec.Job != nil {
 		gates = append(gates, gate{Kind: "Job", Check: "from CronJob " + spec.Job.FromCronJob})
 	}
+
 	for i := range gates {
 		switch {
 		case m.Status.Phase == v1alpha1.MigrationCompleted:
@@ -95,5 +101,6 @@ func buildGates(m *v1alpha1.Migration) []gate {
 			gates[i].State = "failed"
 		}
 	}
+
 	return gates
 }

@@ -57,10 +57,12 @@ func newMonitor(c *cluster.Cluster, opts options, contextNamespace string) (*mon
 	if err := c.Connect(config); err != nil {
 		return nil, err
 	}
+
 	multicluster, err := mcsclient.NewForConfig(c.Config)
 	if err != nil {
 		return nil, fmt.Errorf("create the client for ServiceExports: %w", err)
 	}
+
 	return &monitor{cluster: c, multicluster: multicluster, dialer: dialer, cache: newCache(c.Context, c.Flags),
 		intervals: opts.intervals, namespaces: opts.namespaces, contextNamespace: contextNamespace}, nil
 }
@@ -73,9 +75,11 @@ func (m *monitor) run(ctx context.Context) {
 		if err == nil {
 			s, err = m.findScope(ctx)
 		}
+
 		for err == nil {
 			s, err = m.watchScope(ctx, s)
 		}
+
 		m.recordOutage(err)
 		m.dialer.CloseAll() // client-go would reuse a connection that hangs for up to 45 s
 		if !wait(ctx, m.intervals.retry) {
@@ -92,12 +96,15 @@ func (m *monitor) recordOutage(err error) {
 func (m *monitor) watchScope(ctx context.Context, s scope) (next scope, err error) {
 	var group sync.WaitGroup
 	defer group.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	sources := m.sources(s)
 	for i, col := range m.cache.reset(s, sources) {
 		group.Go(func() { m.keepSynced(ctx, sources[i], col) })
 	}
+
 	group.Go(func() { m.poll(ctx, s) })
 	scopes := make(chan scope, 1)
 	group.Go(func() { m.pollScope(ctx, s, scopes) })
@@ -128,6 +135,7 @@ func (m *monitor) pollScope(ctx context.Context, current scope, scopes chan<- sc
 		if !lost && !due {
 			continue
 		}
+
 		searched = time.Now()
 		if next, err := m.findScope(ctx); err == nil && !slices.Equal(next.namespaces, current.namespaces) {
 			scopes <- next
@@ -141,6 +149,7 @@ func (m *monitor) pollScope(ctx context.Context, current scope, scopes chan<- sc
 func (m *monitor) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, m.intervals.probeTimeout)
 	defer cancel()
+
 	namespace, _ := m.cache.readablePods()
 	// A credential plugin that waits for a login blocks the request beyond its deadline.
 	stop := context.AfterFunc(ctx, func() { m.recordOutage(ctx.Err()) })
@@ -151,6 +160,7 @@ func (m *monitor) probe(ctx context.Context) error {
 	if err != nil && !apierrors.IsForbidden(err) {
 		return err
 	}
+
 	m.cache.recordProbe(m.cluster.Clock.Now())
 	return nil
 }

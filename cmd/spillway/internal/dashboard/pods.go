@@ -32,6 +32,7 @@ func newInventory(s *snapshot) inventory {
 	for _, p := range known.Peerings {
 		inv.unreachable[p.Name] = podview.IsUnreachable(p)
 	}
+
 	for _, pod := range s.pods {
 		_, guard := pod.Labels[v1alpha1.LabelGuard]
 		offloaded := inv.peerOf[pod.Spec.NodeName] != ""
@@ -47,6 +48,7 @@ func newInventory(s *snapshot) inventory {
 			inv.own = append(inv.own, pod)
 		}
 	}
+
 	return inv
 }
 
@@ -73,23 +75,28 @@ func (inv inventory) tenantNamespaces(peerings []v1alpha1.Peering) (all []tenant
 		if i := slices.IndexFunc(peerings, func(p v1alpha1.Peering) bool { return p.Spec.ClusterID == origin }); i >= 0 {
 			tenant = peerings[i].Name
 		}
+
 		for _, pod := range twins {
 			if byName[pod.Namespace] == nil {
 				byName[pod.Namespace] = &tenantNamespace{Tenant: tenant, Namespace: pod.Namespace, Origin: pod.Annotations[v1alpha1.AnnotationOriginNamespace]}
 			}
+
 			ns := byName[pod.Namespace]
 			ns.Pods++
 			if podstatus.IsReady(pod) {
 				ns.Ready++
 			}
+
 			requests := pod.Spec.Containers[0].Resources.Requests
 			ns.CPU = ns.CPU + amount(requests, corev1.ResourceCPU)
 			ns.Memory = ns.Memory + amount(requests, corev1.ResourceMemory)
 		}
+
 		for _, ns := range byName {
 			all = append(all, *ns)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b tenantNamespace) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Namespace, b.Namespace))
 	})
@@ -120,6 +127,7 @@ func (inv inventory) workloads() []workload {
 		} else if podstatus.IsReady(pod) {
 			w.Ready++
 		}
+
 		switch peer := inv.peerOf[pod.Spec.NodeName]; {
 		case pod.Spec.NodeName == "":
 			w.Unscheduled++
@@ -132,6 +140,7 @@ func (inv inventory) workloads() []workload {
 		}
 		byKey[key] = w
 	}
+
 	return slices.SortedFunc(maps.Values(byKey), func(a, b workload) int {
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
 	})
@@ -146,6 +155,7 @@ func listPods(s *snapshot, key workloadKey, filter string, limit int) podList {
 		if workloadOf(pod) != key || !strings.Contains(pod.Name, filter) {
 			continue
 		}
+
 		row := podRow{Name: pod.Name, Node: pod.Spec.NodeName, Peer: inv.peerOf[pod.Spec.NodeName], Ready: podstatus.IsReady(pod), Status: pod.Status.Reason}
 		if inv.isUnknown(pod) {
 			row.Ready = false
@@ -157,6 +167,7 @@ func listPods(s *snapshot, key workloadKey, filter string, limit int) podList {
 			notReady = append(notReady, row)
 		}
 	}
+
 	rows := append(notReady, ready...)
 	return podList{Total: len(rows), Pods: rows[:min(len(rows), limit)]}
 }

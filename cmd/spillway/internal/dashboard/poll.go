@@ -34,6 +34,7 @@ func (m *monitor) poll(ctx context.Context, s scope) {
 func (m *monitor) readPolled(ctx context.Context, s scope, all []v1alpha1.Peering) (result polled, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
+
 	namespaces := s.namespaces
 	if namespaces == nil {
 		namespaces = []string{metav1.NamespaceAll}
@@ -47,6 +48,7 @@ func (m *monitor) readPolled(ctx context.Context, s scope, all []v1alpha1.Peerin
 			}
 		}
 	}
+
 	for _, namespace := range namespaces {
 		restrictions, err := peerings.ReadRestrictions(ctx, m.cluster, namespace)
 		if err != nil {

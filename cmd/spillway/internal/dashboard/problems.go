@@ -26,6 +26,7 @@ func accessProblems(s *snapshot, inv inventory) (all []status.Problem) {
 		warn("Ask an administrator for this permission, or name other namespaces with --namespace.",
 			"You may not list and watch pods in namespace %s.", console.JoinNames(s.forbiddenNamespaces, 10))
 	}
+
 	if s.scope.truncated {
 		warn(nameNamespaces, "Some of your namespaces may be missing: the dashboard checks the first %d, and shows at most %d.",
 			maxReviewedNamespaces, maxNamespaces)

@@ -44,9 +44,11 @@ func (p *publisher) publish() {
 		data, _ = json.Marshal(state{Context: s.Context, Loading: true,
 			Stale: &staleness{time.Now(), "The state cannot be encoded: " + err.Error()}})
 	}
+
 	event := slices.Concat([]byte("event: state\ndata: "), data, []byte("\n\n"))
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if !bytes.Equal(event, p.event) {
 		close(p.changed)
 		p.event = event

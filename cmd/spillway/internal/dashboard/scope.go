@@ -36,21 +36,26 @@ func (m *monitor) findScope(ctx context.Context) (scope, error) {
 	if len(m.namespaces) > 0 {
 		return scope{namespaces: m.namespaces}, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
+
 	if allowed, err := m.mayWatchPods(ctx, metav1.NamespaceAll); allowed || err != nil {
 		return scope{}, err
 	}
+
 	list, err := cluster.IgnoreForbidden(m.cluster.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{Limit: maxReviewedNamespaces}))
 	if list == nil {
 		return scope{namespaces: []string{m.contextNamespace}}, err
 	}
+
 	candidates := []string{m.contextNamespace}
 	for i := range list.Items {
 		if name := list.Items[i].Name; name != m.contextNamespace {
 			candidates = append(candidates, name)
 		}
 	}
+
 	found, err := m.filterNamespaces(ctx, candidates)
 	if len(found) == 0 {
 		found = []string{m.contextNamespace}
@@ -71,12 +76,14 @@ func (m *monitor) filterNamespaces(ctx context.Context, candidates []string) (fo
 			found = append(found, name)
 		}
 	}
+
 	return found, ctx.Err()
 }
 
 func (m *monitor) mayWatchPods(ctx context.Context, namespace string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.intervals.probeTimeout)
 	defer cancel()
+
 	for _, verb := range []string{"list", "watch"} {
 		denied, err := cluster.IsDenied(ctx, m.cluster, cluster.Permission{Verb: verb, Resource: resourcePods, Namespace: namespace})
 		if denied || apierrors.IsForbidden(err) {
@@ -86,5 +93,6 @@ func (m *monitor) mayWatchPods(ctx context.Context, namespace string) (bool, err
 			return false, err
 		}
 	}
+
 	return true, nil
 }

@@ -36,12 +36,14 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 	if kind, name := podview.Controller(pod); kind != "" {
 		out.OwnerReferences = []metav1.OwnerReference{{Kind: kind, Name: name, Controller: ptr.To(true)}}
 	}
+
 	out.Spec.NodeName = pod.Spec.NodeName
 	out.Spec.Containers = []corev1.Container{{
 		Resources: corev1.ResourceRequirements{Requests: podresource.PodRequests(pod, podresource.PodResourcesOptions{})}}}
 	if i := slices.IndexFunc(pod.Spec.Tolerations, podview.MayTolerateVirtualNode); i >= 0 {
 		out.Spec.Tolerations = []corev1.Toleration{pod.Spec.Tolerations[i]}
 	}
+
 	out.Status.Phase = pod.Status.Phase
 	out.Status.Reason = podview.Status(pod)
 	for _, c := range pod.Status.Conditions {
@@ -49,9 +51,11 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: c.Type, Status: c.Status})
 		}
 	}
+
 	if origin := pod.Annotations[v1alpha1.AnnotationOriginNamespace]; origin != "" {
 		out.Annotations = map[string]string{v1alpha1.AnnotationOriginNamespace: origin}
 	}
+
 	if !podstatus.IsReady(pod) { // what the status reports about a migrated pod that is down
 		out.Spec.Volumes = slices.DeleteFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim == nil })
 		if len(out.Spec.Volumes) > 0 {
@@ -62,6 +66,7 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 			out.Spec.Volumes = nil
 		}
 	}
+
 	return out
 }
 
@@ -72,6 +77,7 @@ func stripNode(node *corev1.Node) *corev1.Node {
 			out.Status.Conditions = []corev1.NodeCondition{{Type: c.Type, Status: c.Status}}
 		}
 	}
+
 	if node.Labels[v1alpha1.LabelPeer] != "" {
 		out.Annotations = onlyKeys(node.Annotations, v1alpha1.AnnotationCapacity)
 		out.Spec.Unschedulable = node.Spec.Unschedulable

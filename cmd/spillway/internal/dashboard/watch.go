@@ -61,10 +61,12 @@ func (m *monitor) sources(s scope) []source {
 		newSource(resourceLeases, "", c.Kube.CoordinationV1().Leases(system), cluster.ByName(v1alpha1.ControllerLease)),
 		newSource("deployments", "", c.Kube.AppsV1().Deployments(system), cluster.ByName(cluster.ControllerName)),
 	}
+
 	namespaces := s.namespaces
 	if namespaces == nil {
 		namespaces = []string{metav1.NamespaceAll}
 	}
+
 	for _, ns := range namespaces {
 		all = append(all,
 			newSource(resourcePods, ns, core.Pods(ns), metav1.ListOptions{FieldSelector: "status.phase!=Succeeded,status.phase!=Failed"}),
@@ -74,6 +76,7 @@ func (m *monitor) sources(s scope) []source {
 			newSource("serviceimports", ns, m.multicluster.ServiceImports(ns), everything),
 			newSource(resourceEndpointSlices, ns, c.Kube.DiscoveryV1().EndpointSlices(ns), metav1.ListOptions{LabelSelector: mcs.LabelSourceCluster}))
 	}
+
 	return all
 }
 
@@ -85,6 +88,7 @@ func (m *monitor) keepSynced(ctx context.Context, src source, col *collection) {
 		if time.Since(started) > m.intervals.permissions {
 			failures = 0
 		}
+
 		var delay time.Duration
 		switch {
 		case ctx.Err() != nil:
@@ -108,6 +112,7 @@ func (m *monitor) keepSynced(ctx context.Context, src source, col *collection) {
 				col.err = cluster.WrapError(m.cluster, "watch "+src.resource, err)
 			})
 		}
+
 		if !wait(ctx, delay) {
 			return
 		}
@@ -143,12 +148,14 @@ func (s source) listAll(ctx context.Context) (objects map[string]runtime.Object,
 		if err != nil {
 			return nil, "", err
 		}
+
 		if err := meta.EachListItem(page, func(item runtime.Object) error {
 			objects[keyOf(item)] = strip(item)
 			return nil
 		}); err != nil {
 			return nil, "", err
 		}
+
 		list := page.(metav1.ListInterface)
 		opts.Continue = list.GetContinue()
 		if opts.Continue == "" {
@@ -161,15 +168,18 @@ func (s source) listAll(ctx context.Context) (objects map[string]runtime.Object,
 func (m *monitor) watchOnce(ctx context.Context, src source, col *collection, version string, onStart func()) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.intervals.permissions+m.intervals.probeTimeout)
 	defer cancel()
+
 	opts := src.selector
 	opts.ResourceVersion = version
 	opts.AllowWatchBookmarks = true
 	opts.TimeoutSeconds = ptr.To(int64(math.Ceil(m.intervals.permissions.Seconds())))
+
 	watcher, err := src.watch(ctx, opts)
 	if err != nil {
 		return "", err
 	}
 	defer watcher.Stop()
+
 	onStart()
 	for event := range watcher.ResultChan() {
 		switch {
@@ -185,6 +195,7 @@ func (m *monitor) watchOnce(ctx context.Context, src source, col *collection, ve
 		}
 		version = event.Object.(metav1.Object).GetResourceVersion()
 	}
+
 	return version, nil
 }
 

@@ -55,6 +55,7 @@ func newCordonCommand(term console.Terminal, opts cordonOptions, cmd *cobra.Comm
 		nodes, err := runCordon(cmd.Context(), s, opts)
 		return console.Finish(term, s, opts.format, &Result{Command: cmd.Name(), DryRun: opts.dryRun, Nodes: nodes}, err)
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	console.DryRunVar(flags, &opts.dryRun, "only print the nodes that would be changed")
@@ -75,6 +76,7 @@ func onePeerArg(cmd *cobra.Command, args []string) error {
 func runCordon(ctx context.Context, s *console.Steps, opts cordonOptions) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
+
 	c, err := cluster.Open(opts.local, "cluster")
 	if err != nil {
 		return nil, err
@@ -82,10 +84,12 @@ func runCordon(ctx context.Context, s *console.Steps, opts cordonOptions) ([]str
 	if err := cluster.ProbeStep(ctx, c, s); err != nil {
 		return nil, err
 	}
+
 	nodes, err := peerNodes(ctx, c, opts.peer)
 	if err != nil {
 		return nil, err
 	}
+
 	names := nodeNames(nodes)
 	if opts.dryRun {
 		s.Headline("This was a dry run: nothing was changed. Affected nodes: %s", strings.Join(names, ", "))
@@ -100,10 +104,12 @@ func peerNodes(ctx context.Context, c *cluster.Cluster, peer string) ([]corev1.N
 	if err != nil || len(nodes) > 0 {
 		return nodes, err
 	}
+
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, cluster.WrapError(c, "list Peerings", err)
 	}
+
 	p := peerings.Find(list.Items, peer)
 	switch {
 	case p == nil && len(list.Items) == 0:
@@ -114,6 +120,7 @@ func peerNodes(ctx context.Context, c *cluster.Cluster, peer string) ([]corev1.N
 		return nil, console.Problemf("Run spillway cordon in the consumer, the cluster whose pods run here.",
 			"the Peering %q only shares: no pods of %s run there", peer, c.Title())
 	}
+
 	reason, action := peerings.ExplainNotReady(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 	return nil, console.Problemf(action, "the peer %s has no virtual node yet: %s", peer, reason)
 }
@@ -134,15 +141,18 @@ func setUnschedulable(ctx context.Context, c *cluster.Cluster, s *console.Steps,
 			if nodes[i].Spec.Unschedulable == unschedulable {
 				return console.Unchanged, nil
 			}
+
 			patch := fmt.Sprintf(`{"spec":{"unschedulable":%t}}`, unschedulable)
 			if !unschedulable {
 				patch = `{"spec":{"unschedulable":null}}`
 			}
+
 			_, err := c.Kube.CoreV1().Nodes().Patch(ctx, nodes[i].Name, types.MergePatchType, []byte(patch),
 				metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 			if err != nil {
 				return "", cluster.WrapError(c, "patch node "+nodes[i].Name, err)
 			}
+
 			s.Changed = true
 			return console.Updated, nil
 		})
@@ -150,5 +160,6 @@ func setUnschedulable(ctx context.Context, c *cluster.Cluster, s *console.Steps,
 			return err
 		}
 	}
+
 	return nil
 }

@@ -131,14 +131,17 @@ func PredictUnpeer(ctx context.Context, c *cluster.Cluster, peer string,
 	if err := d.readSnapshot(ctx); err != nil {
 		return nil, nil, err
 	}
+
 	for name, ns := range d.snapshot.namespaces {
 		d.snapshot.namespaces[name] = namespacePolicies{ns.object, ns.policies.WithoutPeer(peer)}
 	}
+
 	for _, m := range d.snapshot.migrations {
 		if m.Spec.To.Peer == peer && m.Status.Phase != v1alpha1.MigrationRefused && m.Status.Phase != v1alpha1.MigrationRolledBack {
 			migrations = append(migrations, m.Namespace+"/"+m.Name)
 		}
 	}
+
 	slices.Sort(migrations)
 	return planDrain(d.snapshot).stranded, migrations, nil
 }
@@ -147,6 +150,7 @@ func (d *drainer) run(ctx context.Context) (err error) {
 	if d.home, err = cluster.Open(d.opts.local, "cluster"); err != nil {
 		return err
 	}
+
 	c := d.home
 	if err := cluster.ProbeStep(ctx, c, d.steps); err != nil {
 		return err
@@ -160,10 +164,12 @@ func (d *drainer) run(ctx context.Context) (err error) {
 	if err := d.readSnapshot(ctx); err != nil {
 		return err
 	}
+
 	d.plan = planDrain(d.snapshot)
 	for _, line := range d.plan.lines() {
 		d.steps.Note("%s", line)
 	}
+
 	if err := d.plan.checkSafe(d.opts.peer); err != nil && !d.opts.force {
 		return err
 	}
@@ -177,6 +183,7 @@ func (d *drainer) run(ctx context.Context) (err error) {
 	if err := d.readSnapshot(ctx); err != nil { // pods may have been bound before the cordon took effect
 		return err
 	}
+
 	d.plan = planDrain(d.snapshot)
 	if !d.opts.force {
 		if err := d.plan.checkSafe(d.opts.peer); err != nil {
@@ -188,6 +195,7 @@ func (d *drainer) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	d.steps.Headline("%s is drained and cordoned. To uncordon it: %s", d.opts.peer, c.Flags.Spillway("uncordon", d.opts.peer))
 	return nil
 }
@@ -201,6 +209,7 @@ func (d *drainer) readSnapshot(ctx context.Context) error {
 			d.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List, cluster.OnNode(d.nodes[i].Name))
 		d.snapshot.pods = append(d.snapshot.pods, state.Values(pods)...)
 	}
+
 	d.snapshot.nodes, _ = live.Required().Nodes()
 	d.snapshot.budgets, _ = state.List[policyv1.PodDisruptionBudget](live, "PodDisruptionBudgets", "",
 		d.home.Kube.PolicyV1().PodDisruptionBudgets(metav1.NamespaceAll).List, metav1.ListOptions{})

@@ -29,6 +29,7 @@ func newSnapshot(mutate func(pods []corev1.Pod)) snapshot {
 		}
 		pods = append(pods, pod)
 	}
+
 	pods[1].Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
 	pods[5].Status.Phase = corev1.PodSucceeded
 	if mutate != nil {
@@ -67,6 +68,7 @@ func planCases() map[string]string {
 			pods[i].OwnerReferences = pods[0].OwnerReferences
 		}
 	}
+
 	migratedToPeer := newSnapshot(onlyWeb).withPolicy(always,
 		[]*v1alpha1.Migration{clustertest.Migrated(func(m *v1alpha1.Migration) { m.Status.Share = 100 })}, "west")
 	migratedHome := newSnapshot(onlyWeb).withPolicy(always, []*v1alpha1.Migration{clustertest.Migrated(func(m *v1alpha1.Migration) {
@@ -94,23 +96,28 @@ func TestEvictionTracker_LimitsConcurrency(t *testing.T) {
 	for i := range snap.pods {
 		pods = append(pods, &snap.pods[i])
 	}
+
 	e := newEvictionTracker(pods)
 	now := time.Unix(0, 0)
 	current := podsByUID{}
 	for _, pod := range pods {
 		current[pod.UID] = pod
 	}
+
 	e.markBlocked(pods[0].UID, "budget web-pdb", now.Add(evictionRetryDelay))
 	first := e.next(now, 2)
 	if len(first) != 2 || first[0] == pods[0] {
 		t.Fatalf("first: %v", first)
 	}
+
 	for _, pod := range first {
 		e.markEvicted(pod.UID)
 	}
+
 	if more := e.next(now, 2); len(more) != 0 {
 		t.Errorf("too many: %v", more)
 	}
+
 	delete(current, first[0].UID)
 	if gone := e.observe(current); gone != 1 {
 		t.Errorf("%d gone, want 1", gone)

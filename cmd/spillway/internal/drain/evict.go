@@ -62,6 +62,7 @@ func (e *evictionTracker) observe(current podsByUID) (gone int) {
 			e.markEvicted(pod.UID)
 		}
 	}
+
 	return gone
 }
 
@@ -95,10 +96,12 @@ func (e *evictionTracker) progress() string {
 	if len(e.evicting) > 0 {
 		parts = append(parts, fmt.Sprintf("%d terminating", len(e.evicting)))
 	}
+
 	counts := map[string]int{}
 	for _, blocker := range e.blockedBy {
 		counts[blocker]++
 	}
+
 	for _, blocker := range slices.Sorted(maps.Keys(counts)) {
 		verb := "wait"
 		if counts[blocker] == 1 {
@@ -133,8 +136,10 @@ func (d *drainer) evictAll(ctx context.Context) (string, error) {
 		d.remaining = e.remaining()
 		group.Wait()
 	}()
+
 	ticker := time.NewTicker(retryCheckInterval)
 	defer ticker.Stop()
+
 	var current podsByUID
 	for {
 		select {
@@ -148,13 +153,16 @@ func (d *drainer) evictAll(ctx context.Context) (string, error) {
 		case current = <-updates:
 		case <-ticker.C:
 		}
+
 		if current == nil {
 			continue
 		}
+
 		d.gone = e.observe(current)
 		if d.gone == len(e.all) {
 			return console.Plural(d.gone, "pod") + " evicted", nil
 		}
+
 		for _, pod := range e.next(time.Now(), d.opts.maxConcurrent) {
 			if err := d.evict(ctx, e, pod); err != nil {
 				return "", err
@@ -185,6 +193,7 @@ func (d *drainer) evict(ctx context.Context, e *evictionTracker, pod *corev1.Pod
 	default:
 		return cluster.WrapError(d.home, fmt.Sprintf("evict pod %s/%s", pod.Namespace, pod.Name), err)
 	}
+
 	return nil
 }
 
@@ -201,6 +210,7 @@ func (d *drainer) watchPods(ctx context.Context, updates chan podsByUID) error {
 	if len(d.nodes) == 1 {
 		selector = cluster.OnNode(d.nodes[0].Name)
 	}
+
 	err := cluster.WatchUntil(ctx, cluster.PodSource(d.home), selector, func(pods map[string]*corev1.Pod) bool {
 		current := podsByUID{}
 		for _, pod := range pods {
@@ -208,13 +218,16 @@ func (d *drainer) watchPods(ctx context.Context, updates chan podsByUID) error {
 				current[pod.UID] = pod
 			}
 		}
+
 		select {
 		case <-updates: // drop the unread update
 		default:
 		}
+
 		updates <- current
 		return false
 	})
+
 	if ctx.Err() != nil {
 		return nil
 	}

@@ -68,6 +68,7 @@ func planDrain(snap snapshot) drainPlan {
 			p.ignored++
 			continue
 		}
+
 		p.evict = append(p.evict, pod)
 		if terminal {
 			continue
@@ -75,6 +76,7 @@ func planDrain(snap snapshot) drainPlan {
 		if slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.EmptyDir != nil }) {
 			p.withEmptyDir++
 		}
+
 		switch kind, _, replaced := placement.ControllerOf(pod); {
 		case !replaced:
 			p.bare = append(p.bare, name)
@@ -84,10 +86,12 @@ func planDrain(snap snapshot) drainPlan {
 		case kind == "Job":
 			p.jobs = append(p.jobs, name)
 		}
+
 		if reason := snap.strandedReason(pod); reason != "" && pod.DeletionTimestamp == nil && !snap.usesDiscardedVolume(pod) {
 			p.stranded = append(p.stranded, StrandedPod{name, reason})
 		}
 	}
+
 	slices.SortFunc(p.evict, func(a, b *corev1.Pod) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 	slices.SortFunc(p.stranded, func(a, b StrandedPod) int { return strings.Compare(a.Pod, b.Pod) })
 	slices.Sort(p.bare)
@@ -101,6 +105,7 @@ func (snap snapshot) strandedReason(pod *corev1.Pod) string {
 	if SelectedPeer(pod) == snap.peer {
 		return "its node selector requires that peer"
 	}
+
 	ns := snap.namespaces[pod.Namespace]
 	next := policy.Replacement(pod)
 	var schedulable []policy.VirtualNode
@@ -110,6 +115,7 @@ func (snap snapshot) strandedReason(pod *corev1.Pod) string {
 		if peer == snap.peer {
 			continue
 		}
+
 		switch o := ns.policies.Check(ns.object, next, node); {
 		case o.Cause == fit.None:
 			return ""
@@ -121,6 +127,7 @@ func (snap snapshot) strandedReason(pod *corev1.Pod) string {
 			inPeer = cmp.Or(inPeer, o.Describe(nodepool.PlaceName(node)))
 		}
 	}
+
 	switch o := ns.policies.Check(ns.object, next, nil); {
 	case o.Cause == fit.None && atHome == "": // home has no nodes now, so an autoscaler adds them
 		return ""
@@ -134,6 +141,7 @@ func (snap snapshot) strandedReason(pod *corev1.Pod) string {
 	case o.Cause != fit.Policy || !ns.policies.PeersOnly(next):
 		return o.Message
 	}
+
 	name := ns.policies.For(pod.Labels).Name
 	reason := fmt.Sprintf("the OffloadPolicy %s allows its pods neither at home nor in another schedulable peer", name)
 	if why := cmp.Or(ns.policies.ExcludedFrom(name, schedulable), inPeer); why != "" {
@@ -167,13 +175,16 @@ func (p drainPlan) lines() []string {
 	if p.withEmptyDir > 0 {
 		lines = append(lines, console.Plural(p.withEmptyDir, "pod")+" will lose the data in their emptyDir volumes")
 	}
+
 	if len(p.bare) > 0 {
 		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(p.bare), "pod"),
 			console.JoinNames(p.bare, 5)))
 	}
+
 	for _, s := range p.stranded[:min(len(p.stranded), 5)] {
 		lines = append(lines, fmt.Sprintf("The replacement of %s would stay Pending: %s", s.Pod, s.Reason))
 	}
+
 	if more := len(p.stranded) - 5; more > 0 {
 		lines = append(lines, console.Plural(more, "other pod")+" would also stay Pending")
 	}
@@ -196,6 +207,7 @@ func (p drainPlan) checkSafe(peer string) error {
 		return console.Problemf(action, "%s can run in %s only: %s (%s)", console.Plural(len(names), "pod"), peer,
 			console.JoinNames(names, 5), p.stranded[0].Reason)
 	}
+
 	return nil
 }
 

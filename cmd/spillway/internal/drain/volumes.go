@@ -17,11 +17,13 @@ func (d *drainer) guardVolumes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	d.volumes = slices.DeleteFunc(blockers, func(b transfers.Blocker) bool { return b.State == transfers.RetainedInPeer })
 	if !d.opts.discardVolumes {
 		return transfers.Refuse(d.home, d.volumes,
 			"evicts their pods and leaves the data in "+d.opts.peer+", where it is lost if the peer goes")
 	}
+
 	for _, b := range d.volumes {
 		d.steps.Note("Leaving %s behind (%s): pods cannot use that copy until %s is uncordoned, and it is lost if %[3]s goes.",
 			b.Name, b.Detail, d.opts.peer)

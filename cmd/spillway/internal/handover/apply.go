@@ -41,6 +41,7 @@ func kindOf(o runtime.Object) schema.GroupVersionKind {
 func apply(ctx context.Context, c *cluster.Cluster, step handover.Step, dryRun bool) (created handover.Object, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*cluster.RequestTimeout) // admission webhooks may take long
 	defer cancel()
+
 	o := step.Object.DeepCopyObject().(handover.Object)
 	client := c.Kube.Discovery().RESTClient()
 	kind := kindOf(o)
@@ -62,10 +63,12 @@ func apply(ctx context.Context, c *cluster.Cluster, step handover.Step, dryRun b
 	if err != nil {
 		return nil, err
 	}
+
 	prefix := "/apis"
 	if kind.Group == "" {
 		prefix = "/api"
 	}
+
 	resource, _ := meta.UnsafeGuessKindToResource(kind)
 	request.AbsPath(prefix, kind.GroupVersion().String()).NamespaceIfScoped(o.GetNamespace(), o.GetNamespace() != "").Resource(resource.Resource)
 	if step.Action != handover.Delete {
@@ -76,6 +79,7 @@ func apply(ctx context.Context, c *cluster.Cluster, step handover.Step, dryRun b
 	if dryRun {
 		request.Param("dryRun", metav1.DryRunAll)
 	}
+
 	response := request.Body(body).Do(ctx)
 	if err := response.Error(); err != nil && (step.Action != handover.Delete || !apierrors.IsNotFound(err)) {
 		return nil, cluster.WrapError(c, string(step.Action)+" "+handover.NameOf(o), err)
@@ -83,6 +87,7 @@ func apply(ctx context.Context, c *cluster.Cluster, step handover.Step, dryRun b
 	if step.Action != handover.Create {
 		return nil, nil
 	}
+
 	body, _ = response.Raw() // its error was nil
 	created = reflect.New(reflect.TypeOf(o).Elem()).Interface().(handover.Object)
 	return created, json.Unmarshal(body, created)
@@ -107,6 +112,7 @@ func mergePatch(old, modified handover.Object) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	to, err := json.Marshal(modified)
 	if err != nil {
 		return nil, err

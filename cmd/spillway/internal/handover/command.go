@@ -100,6 +100,7 @@ func newCommand(term console.Terminal, o *options, cmd *cobra.Command) *cobra.Co
 		if err := o.complete(args); err != nil {
 			return err
 		}
+
 		r := &run{options: *o, term: term, steps: console.NewSteps(term, o.format)}
 		r.result = result{Command: "handover " + string(o.goal), Namespace: o.namespace, DryRun: o.dryRun}
 		err := r.run(cmd.Context())
@@ -108,6 +109,7 @@ func newCommand(term console.Terminal, o *options, cmd *cobra.Command) *cobra.Co
 		}
 		return console.FinishChange(term, r.steps, o.format, &r.result, err)
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &o.local, &o.remote)
@@ -115,6 +117,7 @@ func newCommand(term console.Terminal, o *options, cmd *cobra.Command) *cobra.Co
 	if o.goal != handover.Start {
 		flags.BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	}
+
 	flags.StringSliceVar(&o.skipChecks, "skip-checks", nil, "checks to override: "+checkNames(o.goal))
 	flags.DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long to wait for each step")
 	console.ResultVar(flags, &o.format)
@@ -177,6 +180,7 @@ func (o *options) parseSkipChecks() error {
 		}
 		o.skip = append(o.skip, known[i])
 	}
+
 	return nil
 }
 

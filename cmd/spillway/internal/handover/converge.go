@@ -34,6 +34,7 @@ func (r *run) exclusively(ctx context.Context, do func(context.Context) error) e
 		LockConfig: resourcelock.ResourceLockConfig{Identity: host + "-" + rand.String(5)}}
 	leading := make(chan context.Context, 1)
 	ended := make(chan struct{})
+
 	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
 		Lock: lock, LeaseDuration: leaseDuration, RenewDeadline: leaseDuration * 2 / 3, RetryPeriod: time.Second,
 		Callbacks: leaderelection.LeaderCallbacks{OnStartedLeading: func(ctx context.Context) { leading <- ctx }, OnStoppedLeading: func() {}},
@@ -41,6 +42,7 @@ func (r *run) exclusively(ctx context.Context, do func(context.Context) error) e
 	if err != nil {
 		return err
 	}
+
 	electing, stop := context.WithCancel(klog.NewContext(ctx, klog.Logger{}))
 	go func() {
 		elector.Run(electing)
@@ -50,6 +52,7 @@ func (r *run) exclusively(ctx context.Context, do func(context.Context) error) e
 		stop()
 		<-ended
 	}()
+
 	r.steps.Current("no other command is running")
 	select {
 	case <-ended:
@@ -65,10 +68,12 @@ func (r *run) exclusively(ctx context.Context, do func(context.Context) error) e
 			return console.Problemf("", "lost the Lease %s: %s did not answer", lock.Describe(), r.home.Title())
 		}
 	}
+
 	stop()
 	<-ended
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cluster.RequestTimeout)
 	defer cancel()
+
 	_ = lock.Client.Leases(v1alpha1.SystemNamespace).Delete(ctx, lock.LeaseMeta.Name, metav1.DeleteOptions{}) // or it expires
 	return err
 }
@@ -186,10 +191,12 @@ func (r *run) write(ctx context.Context, step handover.Step) error {
 	if step.Action == handover.Create {
 		r.steps.Progress("creating %s in %s", handover.NameOf(step.Object), c.Context)
 	}
+
 	created, err := apply(ctx, c, step, false)
 	if err != nil {
 		return err
 	}
+
 	r.steps.Changed = true
 	if created != nil {
 		objects.Add(created)

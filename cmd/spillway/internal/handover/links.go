@@ -62,11 +62,13 @@ func Summarize(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (*S
 	if p.Spec.Borrow == nil {
 		return nil, nil
 	}
+
 	live := c.Read(ctx)
 	records := handover.Records(state.HandoverRecords(live), p.Name)
 	if len(records) == 0 {
 		return nil, live.Err()
 	}
+
 	s := &Summary{ref: c.Ref(), Peering: p.Name, Unfinished: map[string]handover.Phase{},
 		Dependencies: handover.DependenciesOf(handover.Cluster{Objects: state.HandoverLinks(live), Peering: p})}
 	for _, r := range records {
@@ -76,6 +78,7 @@ func Summarize(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (*S
 			s.Unfinished[r.Namespace] = r.Phase
 		}
 	}
+
 	s.checkFences(live, records)
 	return s, live.Err()
 }
@@ -125,13 +128,16 @@ func (s *Summary) Lines() (lines []string) {
 	for _, namespace := range slices.Sorted(maps.Keys(s.Unfinished)) {
 		lines = append(lines, fmt.Sprintf("The handover of %s to %s is not finished (%s).", namespace, s.Peering, s.Unfinished[namespace]))
 	}
+
 	if len(s.Finished) > 0 {
 		lines = append(lines, fmt.Sprintf("Handed over to %s: %s.", s.Peering, console.JoinNames(s.Finished, 20)))
 	}
+
 	for _, namespace := range s.Unfenced {
 		lines = append(lines, fmt.Sprintf("A deployment at home could start the workloads of %s again, without their data. To prevent that: %s",
 			namespace, s.ref.Spillway("handover fence", namespace)))
 	}
+
 	if d := s.Dependencies; len(s.Unfinished) == 0 || len(d.Services)+len(d.Networks) > 0 {
 		lines = append(lines, DescribeDependencies(s.Peering, d)...)
 	}
@@ -151,6 +157,7 @@ func DescribeDependencies(peer string, d handover.Dependencies) (lines []string)
 	if len(lines) == 0 {
 		return []string{"Native pods in " + peer + " need no Service or network of home."}
 	}
+
 	return lines
 }
 

@@ -22,6 +22,7 @@ func (r *run) prepareStart(ctx context.Context) error {
 	if r.record != nil {
 		return r.checkResume()
 	}
+
 	err := r.steps.Run("the namespace can be handed over", func() (string, error) {
 		verdict := handover.Check(r.facts, r.Options)
 		r.result.Refusals = verdict.Refusals
@@ -29,11 +30,13 @@ func (r *run) prepareStart(ctx context.Context) error {
 		r.checked = verdict.Record
 		r.result.Workloads = r.checked.Workloads
 		r.result.Disks = r.checked.Disks
+
 		for _, c := range []*cluster.Cluster{r.home, r.cloud} {
 			if err := r.checkExchange(ctx, c); err != nil {
 				return "", err
 			}
 		}
+
 		if len(verdict.Refusals) == 0 {
 			if err := r.tryCopies(ctx); err != nil {
 				return "", err
@@ -41,18 +44,22 @@ func (r *run) prepareStart(ctx context.Context) error {
 		}
 		return console.Plural(len(r.checked.Workloads), "workload") + ", " + console.Plural(len(r.checked.Disks), "disk"), r.refusal()
 	})
+
 	r.describeManifests(r.checked)
 	if err != nil {
 		return err
 	}
+
 	for _, w := range r.checked.Workloads {
 		if w.StopsFirst != "" {
 			r.steps.Note("%s stops before it starts in the cloud: %s.", w, w.StopsFirst)
 		}
 	}
+
 	for _, text := range r.result.Warnings {
 		r.steps.Note("Warning: %s.", text)
 	}
+
 	r.listNotCopied(ctx)
 	return nil
 }
@@ -68,6 +75,7 @@ func (r *run) checkResume() error {
 	case r.record.Phase == handover.Starting && r.record.Manifests && r.facts.Manifests == nil:
 		return console.Problemf("Give them again.", "the handover was started with manifests (-f)")
 	}
+
 	r.steps.Note("The handover is in the phase %s.", r.record.Phase)
 	r.describeManifests(r.record)
 	return nil
@@ -108,10 +116,12 @@ func (r *run) checkExchange(ctx context.Context, c *cluster.Cluster) error {
 	if err := cluster.RequireControllerIfVisible(ctx, c); err != nil {
 		return err
 	}
+
 	_, err := c.Get(ctx, "/apis/"+mcs.GroupVersion.String())
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.WrapError(c, "discover API resources", err)
 	}
+
 	enabled := err == nil
 	if d := cluster.ControllerDeployment(ctx, c); d != nil && enabled { // the CRDs outlive the chart value
 		enabled = slices.ContainsFunc(d.Spec.Template.Spec.Containers, func(c corev1.Container) bool { return slices.Contains(c.Args, "--exchange-services") })
@@ -130,11 +140,13 @@ func (r *run) tryCopies(ctx context.Context) error {
 	if handover.Get[corev1.Namespace](r.facts.Cloud.Objects, "", namespace) == nil {
 		namespace = metav1.NamespaceDefault
 	}
+
 	for _, o := range handover.Copies(r.facts, r.checked) {
 		objects := []handover.Object{o}
 		if handover.TemplateOf(o) != nil {
 			objects = append(objects, trialPod(o))
 		}
+
 		for _, trial := range objects {
 			trial.SetNamespace(namespace)
 			r.steps.Progress("trying %s in %s", handover.NameOf(o), r.cloud.Context)
@@ -150,6 +162,7 @@ func (r *run) tryCopies(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -47,6 +47,7 @@ func (r *run) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	if r.dryRun {
 		r.steps.Headline("This was a dry run: nothing was changed.")
 		return nil
@@ -58,6 +59,7 @@ func (r *run) run(ctx context.Context) (err error) {
 	if err := r.exclusively(ctx, r.converge); err != nil {
 		return err
 	}
+
 	r.summarize()
 	return nil
 }
@@ -69,6 +71,7 @@ func (r *run) open(ctx context.Context) (err error) {
 	if r.cloud, err = cluster.OpenRemote(ctx, r.remote, "provider"); err != nil {
 		return err
 	}
+
 	return cluster.ForBoth(r.home, r.cloud, func(c *cluster.Cluster) error {
 		if err := c.Unthrottle(); err != nil {
 			return err
@@ -170,10 +173,12 @@ func (r *run) prepareEnd(ctx context.Context) error {
 	if r.record == nil || (r.record.Phase != handover.Starting && r.record.Phase != handover.Started) {
 		return nil // confirmed before
 	}
+
 	r.result.Differences = handover.Differences(r.facts, r.record)
 	if len(r.result.Differences) > 0 {
 		r.steps.Headline("The clusters differ:%s", console.BulletList(r.result.Differences))
 	}
+
 	question := "Return to the workloads and the configuration of " + r.home.Title() + "?"
 	if r.goal == handover.Finish {
 		r.steps.Headline("This deletes %s and %s at home. There is no rollback afterwards.",

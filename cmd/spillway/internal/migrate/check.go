@@ -43,6 +43,7 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 		return dryRunResult{Moves: []plannedMove{},
 			Notes: []string{"You may not read nodes, so only the controller can check this Migration"}}, nil
 	}
+
 	snap.Spec = snap.migration.Spec // --storage-class may have added mappings
 	verdict := migration.Check(snap.Input)
 	r := dryRunResult{Moves: []plannedMove{}, Refusals: verdict.Refusals, Notes: verdict.Warnings, expendable: verdict.Expendable,
@@ -50,6 +51,7 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 	if rule := peerings.UncheckedRule(snap.Namespace); rule != "" && !snap.peeringsRead && verdict.To != "" {
 		r.Notes = append(r.Notes, rule)
 	}
+
 	dependencies := map[string]bool{}
 	for _, w := range verdict.Workloads {
 		r.Moves = append(r.Moves, plannedMove{Workload: formatWorkload(w.WorkloadName),
@@ -59,6 +61,7 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 			dependencies[name] = true
 		}
 	}
+
 	r.Dependencies = slices.Sorted(maps.Keys(dependencies))
 	return r, nil
 }
@@ -87,17 +90,21 @@ func (r dryRunResult) lines() []string {
 			text += fmt.Sprintf(": %s of its %s", strings.Trim(strings.ReplaceAll(fmt.Sprint(m.Steps), " ", ", "), "[]"),
 				console.Plural(int(m.Pods), "pod"))
 		}
+
 		lines = append(lines, text)
 		for _, pvc := range m.PVCs {
 			lines = append(lines, pvc.line(m.To))
 		}
 	}
+
 	if len(r.Dependencies) > 0 {
 		lines = append(lines, "Dependencies: "+strings.Join(r.Dependencies, ", "))
 	}
+
 	for _, pod := range r.LeftBehind {
 		lines = append(lines, "Does not move: pod "+pod)
 	}
+
 	lines = append(lines, r.Notes...)
 	for _, b := range r.Refusals {
 		lines = append(lines, "Blocked: "+b)

@@ -41,6 +41,7 @@ func newOperationCommand(term console.Terminal, cmd *cobra.Command, op operation
 		result := r.result(op.name)
 		return console.Finish(term, r.steps, opts.format, &result, err)
 	})
+
 	opts.wait.AddFlags(cmd.Flags(), "it has "+op.goal)
 	if op.announce != nil {
 		cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "do not ask for confirmation")
@@ -81,20 +82,24 @@ func (r *operationRunner) run(ctx context.Context, op operation) (err error) {
 	if err := cluster.RequireControllerIfVisible(ctx, r.home); err != nil {
 		return err
 	}
+
 	if op.announce != nil {
 		if err := op.announce(ctx, r); err != nil {
 			return err
 		}
 	}
+
 	for _, p := range op.patches(r.migration) {
 		if err := r.patch(ctx, p); err != nil {
 			return err
 		}
 	}
+
 	if !r.opts.wait.Enabled() {
 		r.steps.Headline("It continues without this command. To see its progress: %s", subcommand(r.home.Flags, "status", r.migration))
 		return nil
 	}
+
 	watcher := &progressWatcher{steps: r.steps, home: r.home, migration: r.migration}
 	err = watcher.waitUntil(ctx, "has "+op.goal, func(current *v1alpha1.Migration) bool {
 		return current.Status.ObservedGeneration >= current.Generation && op.isDone(current)
@@ -111,6 +116,7 @@ func (r *operationRunner) run(ctx context.Context, op operation) (err error) {
 			return err
 		}
 	}
+
 	r.steps.Headline("%s", op.successMessage(r.home.Flags, r.migration))
 	r.disks = printRetained(ctx, r.steps, r.home, r.migration)
 	return nil

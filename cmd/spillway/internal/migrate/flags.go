@@ -35,6 +35,7 @@ func parseChoice(targets []string, selector string, all bool) (v1alpha1.Workload
 			given++
 		}
 	}
+
 	switch {
 	case given == 0:
 		return v1alpha1.WorkloadChoice{}, console.Usagef(targetUsage, "there is no workload to move")
@@ -56,6 +57,7 @@ func parseChoice(targets []string, selector string, all bool) (v1alpha1.Workload
 		return v1alpha1.WorkloadChoice{}, console.Usagef("Use -l SELECTOR or --all.", "%d targets exceed the limit of %d per Migration",
 			len(targets), maxTargets)
 	}
+
 	var names []v1alpha1.WorkloadName
 	for _, target := range targets {
 		name, err := parseTarget(target)
@@ -67,6 +69,7 @@ func parseChoice(targets []string, selector string, all bool) (v1alpha1.Workload
 		}
 		names = append(names, name)
 	}
+
 	return v1alpha1.WorkloadChoice{Names: names}, nil
 }
 
@@ -76,6 +79,7 @@ func parseTarget(text string) (v1alpha1.WorkloadName, error) {
 	if !found || len(validation.IsDNS1123Subdomain(name)) > 0 {
 		return v1alpha1.WorkloadName{}, console.Usagef(targetUsage, "%q does not name a workload", text)
 	}
+
 	resource, _, _ := strings.Cut(strings.ToLower(kind), ".") // drop the group, as in deployments.apps
 	switch resource {
 	case "deployment", "deployments", "deploy":
@@ -90,6 +94,7 @@ func parseTarget(text string) (v1alpha1.WorkloadName, error) {
 		return v1alpha1.WorkloadName{}, console.Usagef("Name the Deployment, StatefulSet or CronJob that creates it. Pods without a controller cannot move.",
 			"%q cannot be moved", text)
 	}
+
 	return v1alpha1.WorkloadName{}, console.Usagef(targetUsage, "%q is not a kind of workload that can be moved", kind)
 }
 
@@ -112,6 +117,7 @@ func parseDestination(text string) (destination, error) {
 	case isPeer:
 		return destination{peer: peer, text: text}, nil
 	}
+
 	return destination{peer: text, text: text}, nil
 }
 
@@ -129,6 +135,7 @@ func parseSteps(text string) ([]int32, error) {
 		}
 		steps = append(steps, int32(n))
 	}
+
 	switch {
 	case steps[len(steps)-1] != 100:
 		return nil, console.Usagef(usage, "--steps %s ends at %d", text, steps[len(steps)-1])
@@ -168,6 +175,7 @@ func (g *gateFlags) addFlags(flags *pflag.FlagSet) {
 	if !g.singleStep {
 		flags.StringVar(&g.steps, "steps", "100", "percentage of each workload that has moved after each step, for example 10,50,100")
 	}
+
 	flags.DurationVar(&g.soak, "soak", 10*time.Second, "how long all pods of a step must stay Ready")
 	flags.StringVar(&g.url, "http", "", "URL that spillwayd requests ten times a second during the soak, for example http://web.shop.svc")
 	flags.Int32Var(&g.errorPercent, "max-error-percent", 1, "percentage of the requests to --http that may fail")
@@ -192,6 +200,7 @@ func (g gateFlags) spec(flags *pflag.FlagSet) (spec v1alpha1.MigrationSpec, err 
 			return spec, err
 		}
 	}
+
 	switch strings.ToLower(g.onFailure) {
 	case "rollback":
 		spec.OnFailure = v1alpha1.FailureRollback
@@ -200,12 +209,14 @@ func (g gateFlags) spec(flags *pflag.FlagSet) (spec v1alpha1.MigrationSpec, err 
 	default:
 		return spec, console.Usagef("Use rollback or pause.", "--on-failure %q is not supported", g.onFailure)
 	}
+
 	if flags.Changed("max-concurrent") {
 		if g.maxConcurrent < 1 {
 			return spec, console.Usagef("Use 1 or more.", "--max-concurrent %d must be positive", g.maxConcurrent)
 		}
 		spec.MaxConcurrent = &g.maxConcurrent
 	}
+
 	if g.stepTimeout <= 0 {
 		return spec, console.Usagef("Use a duration like 10m.", "--step-timeout %s must be positive", g.stepTimeout)
 	}
@@ -218,12 +229,14 @@ func (g gateFlags) spec(flags *pflag.FlagSet) (spec v1alpha1.MigrationSpec, err 
 	if flags.Changed("soak") {
 		spec.Gate.Soak = &metav1.Duration{Duration: g.soak}
 	}
+
 	if spec.Gate.HTTP, err = g.httpGate(flags); err != nil {
 		return spec, err
 	}
 	if spec.Gate.Prometheus, err = g.prometheusGate(flags); err != nil {
 		return spec, err
 	}
+
 	if flags.Changed("job") {
 		if len(validation.IsDNS1123Subdomain(g.job)) > 0 || len(g.job) > 52 {
 			return spec, console.Usagef("Name a CronJob of the namespace.", "--job %q is not a valid CronJob name", g.job)
@@ -242,9 +255,11 @@ func (g gateFlags) httpGate(flags *pflag.FlagSet) (*v1alpha1.HTTPGate, error) {
 		}
 		return nil, nil
 	}
+
 	if err := checkURL("--http", g.url); err != nil {
 		return nil, err
 	}
+
 	gate := &v1alpha1.HTTPGate{URL: g.url}
 	if flags.Changed("max-error-percent") {
 		if g.errorPercent < 0 || g.errorPercent > 100 {
@@ -252,6 +267,7 @@ func (g gateFlags) httpGate(flags *pflag.FlagSet) (*v1alpha1.HTTPGate, error) {
 		}
 		gate.MaxErrorPercent = &g.errorPercent
 	}
+
 	if flags.Changed("max-p99") {
 		if g.p99 <= 0 {
 			return nil, console.Usagef("Use a duration like 300ms.", "--max-p99 %s must be positive", g.p99)
@@ -270,6 +286,7 @@ func (g gateFlags) prometheusGate(flags *pflag.FlagSet) (*v1alpha1.PrometheusGat
 		}
 		return nil, nil
 	}
+
 	if err := checkURL("--prometheus", g.prometheus); err != nil {
 		return nil, err
 	}
@@ -279,6 +296,7 @@ func (g gateFlags) prometheusGate(flags *pflag.FlagSet) (*v1alpha1.PrometheusGat
 	if g.min == "" && g.max == "" {
 		return nil, console.Usagef("Add --min or --max.", "the allowed result of the query is missing")
 	}
+
 	decimal := regexp.MustCompile(`^-?[0-9]+(\.[0-9]+)?$`)
 	for flag, text := range map[string]string{"--min": g.min, "--max": g.max} {
 		if text != "" && !decimal.MatchString(text) {
@@ -307,6 +325,7 @@ func generateName(choice v1alpha1.WorkloadChoice, namespace string, to destinati
 	case len(choice.Names) > 1:
 		subject = fmt.Sprintf("%s-and-%d-more", choice.Names[0].Name, len(choice.Names)-1)
 	}
+
 	name := peerings.NameFromContext(subject) + "-to-" + to.name()
 	for n := 2; taken(name); n++ {
 		name = fmt.Sprintf("%s-to-%s-%d", peerings.NameFromContext(subject), to.name(), n)

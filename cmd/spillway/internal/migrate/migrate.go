@@ -126,6 +126,7 @@ func (o *migrateOptions) addFlags(flags *pflag.FlagSet) {
 	if o.command == "migrate" {
 		flags.StringVarP(&o.namespace, "namespace", "n", "", "namespace of the workloads (default: that of the context)")
 	}
+
 	flags.StringVar(&o.name, "name", "", "name of the Migration (default: generated, like web-to-cloud)")
 	flags.BoolVar(&o.allowUnreachable, "allow-unreachable", false,
 		"move pods even if a cloud load balancer, or a network policy under Cilium, would cut them off in the peer")
@@ -150,9 +151,11 @@ func (o *migrateOptions) complete(flags *pflag.FlagSet, to string) (err error) {
 	if o.spec, err = o.gates.spec(flags); err != nil {
 		return err
 	}
+
 	if o.spec.Volumes, o.otherClasses, err = o.volumes.spec(flags); err != nil {
 		return err
 	}
+
 	o.spec.Workloads = o.choice
 	o.spec.AllowUnreachable = o.allowUnreachable
 	o.spec.To = v1alpha1.Destination{Peer: o.to.peer, Home: o.to.peer == ""}

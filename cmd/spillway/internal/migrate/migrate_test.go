@@ -80,6 +80,7 @@ func TestGenerateName(t *testing.T) {
 		}
 		return c
 	}
+
 	for want, row := range map[string]struct {
 		choice v1alpha1.WorkloadChoice
 		peer   string
@@ -106,12 +107,14 @@ func TestPrintProgress_SkipsTheStatusFromBeforeARollback(t *testing.T) {
 		m.Status.Phase = v1alpha1.MigrationCompleted
 		m.Generation = m.Status.ObservedGeneration + 1
 	})
+
 	var out bytes.Buffer
 	w := &progressWatcher{steps: &console.Steps{W: &out}, home: &cluster.Cluster{}, migration: m}
 	w.printProgress(m)
 	if out.Len() > 0 {
 		t.Errorf("it prints the progress of the move:\n%s", &out)
 	}
+
 	m.Status.Phase = v1alpha1.MigrationRollingBack
 	m.Status.ObservedGeneration = m.Generation
 	w.printProgress(m)

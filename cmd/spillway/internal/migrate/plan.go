@@ -67,15 +67,18 @@ func (o *planOptions) complete() error {
 	if err != nil {
 		return err
 	}
+
 	o.to = to.peer
 	if o.to == "" {
 		return console.Usagef("Name a peer with --to.", "a plan is for a move to a peer")
 	}
+
 	for _, name := range o.namespaces {
 		if err := cluster.CheckNamespace(name); err != nil {
 			return err
 		}
 	}
+
 	slices.Sort(o.namespaces)
 	o.namespaces = slices.Compact(o.namespaces)
 	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML, formatMarkdown)
@@ -89,29 +92,35 @@ func readPlan(ctx context.Context, o planOptions) (*migrationPlan, error) {
 	if err := cmp.Or(c.Unthrottle(), cluster.Probe(ctx, c)); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 30*cluster.RequestTimeout)
 	defer cancel()
+
 	live := c.Read(ctx).Required()
 	all, _ := live.Peerings()
 	namespaces, _ := live.Namespaces()
 	if err := live.Err(); err != nil {
 		return nil, err
 	}
+
 	peering := peerings.Find(state.Values(all), o.to)
 	if peering == nil || peering.Spec.Borrow == nil {
 		return nil, console.Problemf("To list the peers: "+c.Ref().Spillway("status"), "%s does not borrow from a peer %q", c.Title(), o.to)
 	}
+
 	names := o.namespaces
 	for _, name := range o.namespaces {
 		if !slices.ContainsFunc(namespaces, func(ns *corev1.Namespace) bool { return ns.Name == name }) {
 			return nil, console.Problemf("To list them: "+c.Ref().Kubectl("get namespaces"), "there is no namespace %q in %s", name, c.Title())
 		}
 	}
+
 	for _, ns := range namespaces {
 		if len(o.namespaces) == 0 && !handover.IsSystem(ns.Name) && ns.Labels[v1alpha1.LabelTenant] == "" && ns.DeletionTimestamp == nil {
 			names = append(names, ns.Name)
 		}
 	}
+
 	p := buildPlan(live, handover.Cluster{Objects: state.Preload(live, names), Peering: peering}, names)
 	return p, live.Err()
 }

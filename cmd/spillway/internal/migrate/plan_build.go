@@ -79,6 +79,7 @@ func buildPlan(live *state.Live, home handover.Cluster, namespaces []string) *mi
 			p.addNamespace(home, in, workloads)
 		}
 	}
+
 	nodes, _ := live.Nodes()
 	for _, n := range nodes {
 		a := n.Status.Allocatable
@@ -86,6 +87,7 @@ func buildPlan(live *state.Live, home handover.Cluster, namespaces []string) *mi
 			p.Allocatable.add(size{Pods: a.Pods().Value(), MilliCPU: a.Cpu().MilliValue(), MemoryBytes: a.Memory().Value()})
 		}
 	}
+
 	assignWaves(p.Namespaces)
 	slices.SortFunc(p.Namespaces, func(a, b plannedNamespace) int { return cmp.Or(a.Wave-b.Wave, cmp.Compare(a.Name, b.Name)) })
 	slices.SortStableFunc(p.Blockers, func(a, b *blocker) int { return len(b.Items) - len(a.Items) })
@@ -107,6 +109,7 @@ func (p *migrationPlan) addNamespace(home handover.Cluster, in migration.Input, 
 		if w.Kind == v1alpha1.WorkloadCronJob {
 			pods = 1
 		}
+
 		requests := podresource.PodRequests(&corev1.Pod{Spec: w.template.Spec}, podresource.PodResourcesOptions{})
 		row := plannedWorkload{Name: name, CanMigrate: !stopped[name] && !stopped[""],
 			size: size{Pods: pods, MilliCPU: pods * requests.Cpu().MilliValue(), MemoryBytes: pods * requests.Memory().Value()}}
@@ -115,17 +118,20 @@ func (p *migrationPlan) addNamespace(home handover.Cluster, in migration.Input, 
 				row.DataBytes += pvc.Size.Value()
 			}
 		}
+
 		row.CanHandOver = !kept[name] && !kept[""] && (row.CanMigrate || row.DataBytes == 0)
 		if row.CanMigrate {
 			p.Movable.add(row.size)
 		} else {
 			p.Blocked.add(row.size)
 		}
+
 		for _, ref := range translate.ServiceRefs(ns.Name, &w.template.Spec, in.ConfigMaps, exists) {
 			ns.Calls = append(ns.Calls, ref.Namespace)
 		}
 		ns.Workloads = append(ns.Workloads, row)
 	}
+
 	slices.Sort(ns.Calls)
 	ns.Calls = slices.Compact(ns.Calls)
 	p.Namespaces = append(p.Namespaces, ns)
@@ -140,6 +146,7 @@ func (p *migrationPlan) addMigrationRefusals(in migration.Input, all migration.V
 	if len(all.Refusals) == 0 {
 		return nil
 	}
+
 	for _, w := range all.Workloads {
 		in.Spec.Workloads = v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{w.WorkloadName}}
 		verdict := migration.Check(in)
@@ -152,6 +159,7 @@ func (p *migrationPlan) addMigrationRefusals(in migration.Input, all migration.V
 			}
 		}
 	}
+
 	for i, cause := range all.Causes {
 		if !explained[cause] {
 			stopped[""] = true
@@ -176,6 +184,7 @@ func (p *migrationPlan) addHandoverRefusals(home handover.Cluster, namespace str
 		}
 		p.block("handover", string(r.Cause), blocked{namespace, r.Subject, r.Message + ". " + r.Remedy})
 	}
+
 	return kept
 }
 

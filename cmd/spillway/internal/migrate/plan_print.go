@@ -36,10 +36,12 @@ func (p *migrationPlan) rows() [][]string {
 				handOver++
 			}
 		}
+
 		rows = append(rows, []string{fmt.Sprint(ns.Wave), ns.Name, fmt.Sprintf("%d/%d", migrate, len(ns.Workloads)),
 			fmt.Sprintf("%d/%d", handOver, len(ns.Workloads)), fmt.Sprint(sum.Pods), sum.cpu(), console.ByteCount(sum.MemoryBytes),
 			console.ByteCount(sum.DataBytes), console.OrDash(console.JoinNames(ns.Calls, 5))})
 	}
+
 	return rows
 }
 
@@ -52,6 +54,7 @@ func (p *migrationPlan) print(out io.Writer, markdown bool) error {
 		escape = escapeMarkdown
 		fmt.Fprintf(w, "# Migration plan for %s\n\n", p.To)
 	}
+
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for i, row := range p.rows() {
 		if !markdown {
@@ -63,19 +66,23 @@ func (p *migrationPlan) print(out io.Writer, markdown bool) error {
 			}
 		}
 	}
+
 	if err := table.Flush(); err != nil {
 		return err
 	}
+
 	fmt.Fprintf(w, "\nCan migrate: %s, with %s in PVCs. %s offers %s.\n", p.Movable, console.ByteCount(p.Movable.DataBytes), p.To, p.Allocatable)
 	if p.Blocked != (size{}) {
 		fmt.Fprintf(w, "Cannot migrate yet: %s, with %s in PVCs.\n", p.Blocked, console.ByteCount(p.Blocked.DataBytes))
 	}
+
 	fmt.Fprintln(w, p.Note)
 	for _, b := range p.Blockers {
 		fmt.Fprintf(w, "\n%sStops %s: %s (%d)\n", heading, b.Stops, b.Cause, len(b.Items))
 		if markdown {
 			fmt.Fprintln(w)
 		}
+
 		for i, item := range b.Items {
 			if i == maxBlocked && !markdown {
 				fmt.Fprintf(w, "- and %d more; -o markdown lists all\n", len(b.Items)-i)
@@ -84,6 +91,7 @@ func (p *migrationPlan) print(out io.Writer, markdown bool) error {
 			fmt.Fprintf(w, "- %s: %s\n", strings.TrimSpace(item.Namespace+" "+item.Subject), escape(item.Message))
 		}
 	}
+
 	_, err := out.Write(w.Bytes())
 	return err
 }

@@ -21,6 +21,7 @@ func TestAssignWaves(t *testing.T) {
 				}
 			}
 		}
+
 		for k := range n {
 			for i := range n {
 				for j := range n {
@@ -28,6 +29,7 @@ func TestAssignWaves(t *testing.T) {
 				}
 			}
 		}
+
 		assignWaves(namespaces)
 		for i := range n {
 			want := 1

@@ -83,6 +83,7 @@ func (r *releaser) run(ctx context.Context) error {
 	if err := r.find(ctx); err != nil {
 		return err
 	}
+
 	subject := console.Plural(len(r.disks), "disk")
 	switch {
 	case len(r.disks) > 0:
@@ -94,6 +95,7 @@ func (r *releaser) run(ctx context.Context) error {
 		r.steps.Headline("There is no retained disk to release.")
 		return nil
 	}
+
 	if r.dryRun {
 		r.steps.Headline("This was a dry run: nothing was changed.")
 		return nil
@@ -104,8 +106,10 @@ func (r *releaser) run(ctx context.Context) error {
 	if err := r.confirm(ctx, "Release "+subject+" in "+r.home.Title()+"?"); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
+
 	if err := r.request(ctx); err != nil {
 		return err
 	}
@@ -116,6 +120,7 @@ func (r *releaser) run(ctx context.Context) error {
 	if err := r.steps.Run("the disks are released", func() (string, error) { return "", r.wait(ctx) }); err != nil {
 		return err
 	}
+
 	r.steps.Headline("Released %s.", subject)
 	return nil
 }
@@ -131,6 +136,7 @@ func (r *releaser) hasUnreleasedTransfers() bool {
 func (r *releaser) find(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
+
 	home, namespace, err := r.opts.open(ctx)
 	r.home = home
 	if err != nil {
@@ -139,6 +145,7 @@ func (r *releaser) find(ctx context.Context) error {
 	if name, isTransfer := strings.CutPrefix(r.opts.name, transferPrefix); isTransfer {
 		return r.findTransfer(ctx, name)
 	}
+
 	m, err := home.Migrations(namespace).Get(ctx, r.opts.name, metav1.GetOptions{})
 	if err == nil {
 		r.migration = m
@@ -148,10 +155,12 @@ func (r *releaser) find(ctx context.Context) error {
 	if !apierrors.IsNotFound(err) {
 		return cluster.WrapError(home, "read Migration "+r.opts.name, err)
 	}
+
 	all, err := transfers.List(ctx, home)
 	if err != nil {
 		return err
 	}
+
 	all = slices.DeleteFunc(all, func(t v1alpha1.VolumeTransfer) bool {
 		return t.Spec.Namespace != namespace || t.Annotations[v1alpha1.AnnotationMigration] != r.opts.name
 	})
@@ -171,6 +180,7 @@ func (r *releaser) findTransfer(ctx context.Context, name string) error {
 	if err != nil {
 		return cluster.WrapError(r.home, "read VolumeTransfer "+name, err)
 	}
+
 	if owner := t.Annotations[v1alpha1.AnnotationMigration]; owner != "" {
 		m, err := r.home.Migrations(t.Spec.Namespace).Get(ctx, owner, metav1.GetOptions{})
 		if err != nil && !apierrors.IsNotFound(err) {
@@ -182,6 +192,7 @@ func (r *releaser) findTransfer(ctx context.Context, name string) error {
 			}
 		}
 	}
+
 	return r.selectTransfers([]v1alpha1.VolumeTransfer{*t})
 }
 
@@ -215,6 +226,7 @@ func (r *releaser) request(ctx context.Context) error {
 	if len(r.skipChecks) > 0 {
 		fields["skipChecks"] = []v1alpha1.TransferCheck{v1alpha1.TransferCheckAudit}
 	}
+
 	if r.migration == nil {
 		for _, t := range cluster.Pointers(r.transfers) {
 			err := r.steps.Run("release of "+t.Name+" requested",
@@ -226,6 +238,7 @@ func (r *releaser) request(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	if r.migration.Status.ReleaseIgnored { // the controller must see the field change
 		if err := r.patch(ctx, specPatch{"earlier release withdrawn", `{"volumes":{"release":false}}`}); err != nil {
 			return err
@@ -234,6 +247,7 @@ func (r *releaser) request(ctx context.Context) error {
 			return cluster.WrapError(r.home, "wait for the controller", err)
 		}
 	}
+
 	return r.patch(ctx, volumesPatch("release requested", fields))
 }
 
@@ -250,6 +264,7 @@ func (r *releaser) watchMigration(ctx context.Context, isDone func(*v1alpha1.Mig
 		r.migration = current
 		return isDone(current)
 	})
+
 	if gone {
 		return console.Problemf("Run the same command again to release what is left.", "the Migration %q was deleted", m.Name)
 	}
@@ -266,6 +281,7 @@ func (r *releaser) wait(ctx context.Context) (err error) {
 		}
 		return len(left) == 0
 	}
+
 	if r.migration != nil {
 		err = r.watchMigration(ctx, func(m *v1alpha1.Migration) bool { return isDone(reportedDisks(r.home.Flags, m)) })
 	} else {
@@ -286,6 +302,7 @@ func (r *releaser) wait(ctx context.Context) (err error) {
 			"Run the same command again to watch it.",
 			"not all disks are released after %s: %s", r.timeout, status)
 	}
+
 	return cluster.WrapError(r.home, "wait for the release", err)
 }
 

@@ -23,10 +23,12 @@ func TestDryRun_Residency(t *testing.T) {
 			m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"},
 				Spec: v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "cloud"},
 					Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}}}
+
 			snap, err := readSnapshot(t.Context(), clusters.Open(t, "home"), m)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			r, err := dryRun(t.Context(), snap)
 			if text := strings.Join(r.lines(), "\n"); err != nil || !strings.Contains(text, row.want) {
 				t.Errorf("%+v: error %v, output:\n%s", row, err, text)

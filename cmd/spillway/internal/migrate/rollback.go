@@ -76,6 +76,7 @@ func checkCanRollBack(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 	case v1alpha1.MigrationRolledBack:
 		return console.Problemf("For details: "+subcommand(ref, "status", m), "the Migration %s has already been rolled back", m.Name)
 	}
+
 	moved := func(w v1alpha1.MigratedWorkload) bool { return w.From != m.Spec.To.Peer }
 	if m.Status.Phase == v1alpha1.MigrationCompleted && len(m.Status.Workloads) > 0 && !slices.ContainsFunc(m.Status.Workloads, moved) {
 		return console.Problemf("To move them, create another Migration with spillway migrate --to.",
@@ -91,6 +92,7 @@ func rolledBackMessage(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string {
 			discarded = append(discarded, t.PVCs...)
 		}
 	}
+
 	if len(discarded) > 0 && m.Spec.Volumes.RollbackMethod == v1alpha1.TransferDiscardWrites {
 		return "The workloads are back. These PVCs are on their retained disks, without the writes since the move: " +
 			console.JoinNames(discarded, 5) + "."
@@ -124,12 +126,14 @@ func (f *rollbackFlags) announceLoss(ctx context.Context, r *operationRunner) er
 	if err := f.transfer.checkApplies(m); err != nil || !losesData(f.method()) {
 		return err
 	}
+
 	all := readTransfers(ctx, r.home, m)
 	for i := range all {
 		if phase := &all[i].Status.Phase; *phase == v1alpha1.TransferSwitching {
 			*phase = v1alpha1.TransferCompleted // it has its retained disks already
 		}
 	}
+
 	back := copiedBack(m, all)
 	losses := []string(nil)
 	for _, disk := range transfers.Retained(r.home.Flags, all) {
@@ -138,6 +142,7 @@ func (f *rollbackFlags) announceLoss(ctx context.Context, r *operationRunner) er
 			f.announced = append(f.announced, disk.PVC)
 		}
 	}
+
 	switch {
 	case len(losses) == 0 && len(back) > 0:
 		return copiedBackError(r.home.Flags, back)
@@ -147,11 +152,13 @@ func (f *rollbackFlags) announceLoss(ctx context.Context, r *operationRunner) er
 	case len(back) > 0:
 		r.steps.Headline("These PVCs have been copied back already, and keep their data: %s.", console.JoinNames(back, 5))
 	}
+
 	for _, t := range activeTransfers(m) {
 		if t.To == m.Spec.To.Peer && !t.Phase.IsCommitted() {
 			losses = append(losses, console.JoinNames(t.PVCs, 3)+": the same, if its transfer commits before it is aborted")
 		}
 	}
+
 	r.steps.Headline("This rollback loses data:%s", console.BulletList(losses))
 	return r.confirm(ctx, "Roll back in "+r.home.Title()+" and lose this data?")
 }
@@ -181,6 +188,7 @@ func copiedBack(m *v1alpha1.Migration, all []v1alpha1.VolumeTransfer) (pvcs []st
 			}
 		}
 	}
+
 	return pvcs
 }
 

@@ -44,21 +44,25 @@ func (m *migrator) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	m.home = home
 	if err := cluster.ProbeStep(ctx, home, m.steps); err != nil {
 		return err
 	}
+
 	if !m.opts.dryRun {
 		if err := m.steps.Run("a controller is running",
 			func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
 			return err
 		}
 	}
+
 	m.migration = &v1alpha1.Migration{
 		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.MigrationKind},
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: m.opts.name},
 		Spec:       m.opts.spec,
 	}
+
 	if err := m.steps.Run("the workloads exist", func() (string, error) { return m.prepare(ctx) }); err != nil {
 		return err
 	}
@@ -72,6 +76,7 @@ func (m *migrator) run(ctx context.Context) error {
 	if err := m.confirmExpendable(ctx); err != nil {
 		return err
 	}
+
 	return m.createAndWait(ctx)
 }
 
@@ -88,9 +93,11 @@ func (m *migrator) confirmExpendable(ctx context.Context) error {
 func (m *migrator) prepare(ctx context.Context) (result string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
+
 	if m.snapshot, err = readSnapshot(ctx, m.home, m.migration); err != nil {
 		return "", err
 	}
+
 	taken := func(name string) bool {
 		return slices.ContainsFunc(m.snapshot.migrations, func(o v1alpha1.Migration) bool { return o.Name == name })
 	}
@@ -107,9 +114,11 @@ func (m *migrator) prepare(ctx context.Context) (result string, err error) {
 			"the Migration %q already exists in namespace %s", m.opts.name,
 			m.migration.Namespace)
 	}
+
 	if m.migration.Name == "" {
 		m.migration.Name = generateName(m.opts.choice, m.migration.Namespace, m.opts.to, taken)
 	}
+
 	var names []string
 	for _, w := range selectWorkloads(m.opts.choice, m.snapshot.workloads()) {
 		names = append(names, formatWorkload(w.WorkloadName))
@@ -126,13 +135,16 @@ func (m *migrator) preflight(ctx context.Context) error {
 	if m.opts.to.peer == "" && peerings.Find(m.snapshot.peerings, peerings.Home) != nil {
 		r.Notes = append(r.Notes, "home is this cluster; the peer of that name is --to peer/home")
 	}
+
 	m.check = &r
 	for _, line := range r.lines() {
 		m.steps.Note("%s", line)
 	}
+
 	if len(r.Refusals) == 0 {
 		return nil
 	}
+
 	return console.Problemf("Nothing has moved. Fix the cause, or exclude the workloads that cannot move.",
 		"this cannot be migrated: %s", strings.Join(r.Refusals, "; "))
 }
@@ -143,6 +155,7 @@ func (m *migrator) createAndWait(ctx context.Context) error {
 		if m.migration.Spec.Volumes != nil { // in case only the CRD of Migrations is old
 			options.FieldValidation = metav1.FieldValidationStrict
 		}
+
 		created, err := m.home.Migrations(m.migration.Namespace).Create(ctx, m.migration, options)
 		if apierrors.IsBadRequest(err) && strings.Contains(err.Error(), `unknown field "spec.volumes`) {
 			return "", oldCRDsError(m.home)
@@ -150,6 +163,7 @@ func (m *migrator) createAndWait(ctx context.Context) error {
 		if err != nil {
 			return "", cluster.WrapError(m.home, "create Migration "+m.migration.Name, err)
 		}
+
 		m.migration = created
 		m.steps.Changed = true
 		return console.Created, nil
@@ -157,9 +171,11 @@ func (m *migrator) createAndWait(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	watcher := &progressWatcher{steps: m.steps, home: m.home, migration: m.migration,
 		onUpdate: func(current *v1alpha1.Migration) { m.deleteSuperseded(ctx, current) }}
 	defer func() { m.migration = watcher.migration }()
+
 	if !m.opts.wait.Enabled() {
 		return m.waitForStart(ctx, watcher)
 	}
@@ -172,6 +188,7 @@ func (m *migrator) createAndWait(ctx context.Context) error {
 			m.steps.Headline("%s did not move:%s", console.Plural(len(m.check.LeftBehind), "pod"), "\n  - "+strings.Join(m.check.LeftBehind, "\n  - "))
 		}
 	}
+
 	m.disks = printRetained(ctx, m.steps, m.home, watcher.migration)
 	return err
 }
@@ -184,6 +201,7 @@ const startTimeout = 30 * time.Second
 func (m *migrator) waitForStart(ctx context.Context, watcher *progressWatcher) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
+
 	err := watcher.waitUntil(ctx, "starts", func(current *v1alpha1.Migration) bool { return hasStarted(current) || IsFinished(current) })
 	timedOut := errors.Is(err, context.DeadlineExceeded)
 	if err != nil && !timedOut {
@@ -195,10 +213,12 @@ func (m *migrator) waitForStart(ctx context.Context, watcher *progressWatcher) e
 	if timedOut {
 		m.steps.Headline("It has not started after %s.", startTimeout)
 	}
+
 	for _, name := range m.superseded {
 		m.steps.Headline("The Migration %s has finished and is superseded once this one starts. To delete it: %s", name,
 			m.home.Flags.Kubectl("-n", m.migration.Namespace, "delete migration", name))
 	}
+
 	m.steps.Headline("It continues without this command. To see its progress: %s", subcommand(m.home.Flags, "status", watcher.migration))
 	return nil
 }
@@ -210,6 +230,7 @@ func (m *migrator) deleteSuperseded(ctx context.Context, current *v1alpha1.Migra
 	if !hasStarted(current) || (current.Spec.Volumes != nil && current.Status.Phase != v1alpha1.MigrationCompleted) {
 		return
 	}
+
 	names := m.superseded
 	m.superseded = nil
 	for _, name := range names {
@@ -219,6 +240,7 @@ func (m *migrator) deleteSuperseded(ctx context.Context, current *v1alpha1.Migra
 				cluster.StatusMessage(err))
 			continue
 		}
+
 		m.steps.Note("Deleted the finished Migration %s, which this one supersedes.", name)
 		for _, old := range cluster.Pointers(m.snapshot.migrations) {
 			if old.Name == name && len(reportedDisks(m.home.Flags, old)) > 0 {

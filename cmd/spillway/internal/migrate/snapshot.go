@@ -40,6 +40,7 @@ func readSnapshot(ctx context.Context, c *cluster.Cluster, m *v1alpha1.Migration
 	if namespace, known := live.Namespace(m.Namespace); known && namespace == nil {
 		return s, console.Problemf("To list them: "+c.Ref().Kubectl("get namespaces"), "there is no namespace %q in %s", m.Namespace, c.Title())
 	}
+
 	s = snapshot{Input: state.MigrationInput(live, m, state.ReadPlacement(live, m)), migration: m}
 	all, known := live.Peerings()
 	s.peerings = state.Values(all)
@@ -51,6 +52,7 @@ func readSnapshot(ctx context.Context, c *cluster.Cluster, m *v1alpha1.Migration
 	if err == nil && m.Spec.Volumes != nil {
 		err = requireTransfers(ctx, c)
 	}
+
 	return s, err
 }
 
@@ -75,16 +77,19 @@ func (s snapshot) workloads() []workload {
 		list = append(list, workload{v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: d.Name}, d.Labels,
 			desiredReplicas(d.Spec.Replicas), &d.Spec.Template})
 	}
+
 	for i := range s.StatefulSets {
 		s := &s.StatefulSets[i]
 		list = append(list, workload{v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: s.Name}, s.Labels,
 			desiredReplicas(s.Spec.Replicas), &s.Spec.Template})
 	}
+
 	for i := range s.CronJobs {
 		c := &s.CronJobs[i]
 		list = append(list, workload{v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: c.Name}, c.Labels, 0,
 			&c.Spec.JobTemplate.Spec.Template})
 	}
+
 	slices.SortFunc(list, func(a, b workload) int {
 		return strings.Compare(formatWorkload(a.WorkloadName), formatWorkload(b.WorkloadName))
 	})
@@ -104,6 +109,7 @@ func selectWorkloads(choice v1alpha1.WorkloadChoice, all []workload) []workload 
 	if err != nil {
 		return nil // the preflight check reports the invalid selector
 	}
+
 	var list []workload
 	for _, w := range all {
 		if matches(w.WorkloadName, w.labels) {

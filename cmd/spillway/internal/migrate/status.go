@@ -74,6 +74,7 @@ func controlCommand(cmd *cobra.Command, opts *controlOptions, run func(context.C
 		}
 		return checkMigrationName(args[0])
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		opts.name = args[0]
 		if err := opts.validate(); err != nil {
@@ -81,6 +82,7 @@ func controlCommand(cmd *cobra.Command, opts *controlOptions, run func(context.C
 		}
 		return run(cmd.Context())
 	}
+
 	opts.addFlags(cmd)
 	return cmd
 }
@@ -123,10 +125,12 @@ func statusCommand(term console.Terminal) *cobra.Command {
 func (w controlOptions) getMigration(ctx context.Context) (*cluster.Cluster, *v1alpha1.Migration, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
 	defer cancel()
+
 	c, namespace, err := w.open(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	m, err := c.Migrations(namespace).Get(ctx, w.name, metav1.GetOptions{})
 	if err == nil {
 		return c, m, nil
@@ -151,10 +155,12 @@ func (w controlOptions) notFoundError(ctx context.Context, c *cluster.Cluster, n
 	if err != nil {
 		return err
 	}
+
 	var names []string
 	for i := range others {
 		names = append(names, others[i].Name)
 	}
+
 	action := "The namespace has none. To list those of all namespaces: " + c.Flags.Spillway("migrate list --all-namespaces")
 	if len(names) > 0 {
 		action = "There are: " + console.JoinNames(names, 10) + "."
@@ -171,12 +177,15 @@ func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migratio
 	} else if action := NextAction(ref, m); action != "" {
 		fmt.Fprintf(&text, "  → %s\n", action)
 	}
+
 	if m.Status.StepTime != nil && !IsFinished(m) {
 		fmt.Fprintf(&text, "  this step started %s ago\n", duration.HumanDuration(now.Sub(m.Status.StepTime.Time)))
 	}
+
 	for _, c := range m.Status.Conditions {
 		fmt.Fprintf(&text, "  %-14s %s (%s): %s\n", c.Type, c.Status, c.Reason, console.OrDash(c.Message))
 	}
+
 	if len(m.Status.Workloads) > 0 {
 		table := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 		fmt.Fprintln(table, "\nWORKLOAD\tFROM\tMOVED")
@@ -185,19 +194,24 @@ func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migratio
 			from = cmp.Or(from, peerings.Home)
 			fmt.Fprintf(table, "%s\t%s\t%d/%d\n", formatWorkload(moved.WorkloadName), from, moved.Moved, moved.Replicas)
 		}
+
 		if err := table.Flush(); err != nil {
 			return fmt.Errorf("print workloads: %w", err)
 		}
 	}
+
 	if len(m.Status.Transfers) > 0 {
 		text.WriteString("\n")
 	}
+
 	for _, t := range m.Status.Transfers {
 		fmt.Fprintf(&text, "PVC %s\n", transfers.Describe(t))
 	}
+
 	if retained := describeRetained(ref, m, reportedDisks(ref, m)); retained != "" {
 		fmt.Fprintf(&text, "\n%s\n", retained)
 	}
+
 	_, err := io.WriteString(w, text.String())
 	return err
 }
@@ -212,6 +226,7 @@ func NextAction(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
 	case v1alpha1.MigrationRolledBack:
 		return "The workloads are back where they were. Fix the cause and migrate again."
 	}
+
 	if isRollbackBlocked(m) {
 		return "Fix the cause and try again: " + subcommand(ref, "resume", m)
 	}
@@ -241,12 +256,14 @@ func listCommand(term console.Terminal) *cobra.Command {
   spillway migrate list --all-namespaces`,
 		Args: console.NoArguments,
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := opts.validate(); err != nil {
 			return err
 		}
 		return console.AsFailure(runList(cmd.Context(), term, opts))
 	}
+
 	opts.addFlags(cmd)
 	cmd.Flags().BoolVarP(&opts.allNamespaces, "all-namespaces", "A", false, "list the Migrations of all namespaces")
 	return cmd
@@ -255,6 +272,7 @@ func listCommand(term console.Terminal) *cobra.Command {
 func runList(ctx context.Context, term console.Terminal, opts controlOptions) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
 	defer cancel()
+
 	c, namespace, err := opts.open(ctx)
 	if err != nil {
 		return err
@@ -262,14 +280,17 @@ func runList(ctx context.Context, term console.Terminal, opts controlOptions) er
 	if opts.allNamespaces {
 		namespace = metav1.NamespaceAll
 	}
+
 	list, err := listMigrations(ctx, c, namespace)
 	if err != nil {
 		return err
 	}
+
 	rows := []Row{}
 	for i := range list {
 		rows = append(rows, NewRow(&list[i]))
 	}
+
 	slices.SortFunc(rows, func(a, b Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 	if opts.format != "" {
 		return console.Print(term.Out, opts.format, rows)
@@ -287,6 +308,7 @@ func printMigrations(w io.Writer, ref cluster.KubeconfigRef, rows []Row, namespa
 			ref.Spillway("migrate deployment/NAME --to PEER"))
 		return err
 	}
+
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "NAMESPACE\tNAME\tTO\tPHASE\tSHARE\tMOVED\tAGE")
 	for _, r := range rows {

@@ -35,6 +35,7 @@ func (t *transferFlags) addFlags(flags *pflag.FlagSet, exists bool) {
 		fallback = func(string) string { return " (default: unchanged)" }
 		downtimeUsage = "change how long the final copy of a pod's volumes may take (default: unchanged)"
 	}
+
 	flags.DurationVar(&t.maxDowntime, "max-downtime", maxDowntime, downtimeUsage)
 	flags.StringVar(&t.bandwidthLimit, "bandwidth-limit", "",
 		"bytes per second that each transfer may send while its pod runs, for example 50Mi"+fallback("no limit"))
@@ -66,15 +67,18 @@ func (t *transferFlags) parse(flags *pflag.FlagSet) error {
 		if !flags.Changed(f.flag) {
 			continue
 		}
+
 		value, err := f.value()
 		if err != nil {
 			return err
 		}
+
 		t.fields[f.field] = value
 		if t.given == "" {
 			t.given = f.flag
 		}
 	}
+
 	return nil
 }
 
@@ -141,5 +145,6 @@ func parseChecks(values []string) (checks []v1alpha1.TransferCheck, _ error) {
 			checks = append(checks, check)
 		}
 	}
+
 	return checks, nil
 }

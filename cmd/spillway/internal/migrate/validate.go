@@ -25,6 +25,7 @@ func validateMigration(s snapshot, c *cluster.Cluster) (superseded []string, err
 	if err := s.validateDestination(c); err != nil {
 		return nil, err
 	}
+
 	if job := s.migration.Spec.Gate.Job; job != nil {
 		matches := func(w workload) bool { return w.Kind == v1alpha1.WorkloadCronJob && w.Name == job.FromCronJob }
 		if !slices.ContainsFunc(all, matches) {
@@ -33,6 +34,7 @@ func validateMigration(s snapshot, c *cluster.Cluster) (superseded []string, err
 				s.migration.Namespace)
 		}
 	}
+
 	return s.checkConflicts(all, c.Flags)
 }
 
@@ -46,6 +48,7 @@ func (s snapshot) validateTargets(all []workload, c *cluster.Cluster) error {
 				name.Kind, name.Name, ns, c.Context)
 		}
 	}
+
 	if len(selectWorkloads(choice, all)) > 0 {
 		return nil
 	}
@@ -53,6 +56,7 @@ func (s snapshot) validateTargets(all []workload, c *cluster.Cluster) error {
 		return console.Problemf("Check their labels: "+c.Ref().Kubectl("-n", ns, "get deployments,statefulsets,cronjobs --show-labels"),
 			"the selector matches none of the %s of namespace %q", console.Plural(len(all), "workload"), ns)
 	}
+
 	return console.Problemf("Choose another with -n NAMESPACE.",
 		"namespace %q of context %q has no Deployment, StatefulSet or CronJob", ns, c.Context)
 }
@@ -77,12 +81,14 @@ func (s snapshot) validateDestination(c *cluster.Cluster) error {
 	if to == "" || !s.peeringsRead {
 		return nil
 	}
+
 	var names []string
 	for i := range s.peerings {
 		if s.peerings[i].Spec.Borrow != nil {
 			names = append(names, s.peerings[i].Name)
 		}
 	}
+
 	slices.Sort(names)
 	p := peerings.Find(s.peerings, to)
 	peerNodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] != to })
@@ -100,6 +106,7 @@ func (s snapshot) validateDestination(c *cluster.Cluster) error {
 		reason, action := peerings.ExplainNotReady(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 		return console.Problemf(action, "the peer %s accepts no pods: %s", to, reason)
 	}
+
 	if len(peerNodes) > 0 && !slices.ContainsFunc(peerNodes, func(n *corev1.Node) bool { return !n.Spec.Unschedulable }) {
 		return console.Problemf("Uncordon it: "+c.Flags.Spillway("uncordon", to), "the peer %s is cordoned", to)
 	}
@@ -135,6 +142,7 @@ func (s snapshot) checkConflicts(all []workload, ref cluster.KubeconfigRef) (sup
 			superseded = append(superseded, other.Name)
 		}
 	}
+
 	slices.Sort(superseded)
 	return superseded, nil
 }
@@ -145,9 +153,11 @@ func workloadsOf(m *v1alpha1.Migration, all []workload) []v1alpha1.WorkloadName 
 	for _, w := range m.Status.Workloads {
 		names = append(names, w.WorkloadName)
 	}
+
 	if len(names) > 0 {
 		return names
 	}
+
 	for _, w := range selectWorkloads(m.Spec.Workloads, all) {
 		names = append(names, w.WorkloadName)
 	}

@@ -25,10 +25,12 @@ func requireTransfers(ctx context.Context, c *cluster.Cluster) error {
 	if err != nil {
 		return cluster.WrapError(c, "discover API resources", err)
 	}
+
 	var list metav1.APIResourceList
 	if err := json.Unmarshal(served, &list); err != nil {
 		return fmt.Errorf("decode API resources: %w", err)
 	}
+
 	isTransfers := func(r metav1.APIResource) bool { return r.Name == v1alpha1.VolumeTransferResource.Resource }
 	if !slices.ContainsFunc(list.APIResources, isTransfers) {
 		return oldCRDsError(c)
@@ -66,6 +68,7 @@ func (s snapshot) selectedClasses() []string {
 			}
 		}
 	}
+
 	selected := map[v1alpha1.WorkloadName]bool{}
 	for _, w := range selectWorkloads(s.migration.Spec.Workloads, s.workloads()) {
 		selected[w.WorkloadName] = true
@@ -75,10 +78,12 @@ func (s snapshot) selectedClasses() []string {
 			})
 		}
 	}
+
 	for _, set := range cluster.Pointers(s.StatefulSets) {
 		if !selected[v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: set.Name}] {
 			continue
 		}
+
 		for _, template := range cluster.Pointers(set.Spec.VolumeClaimTemplates) {
 			classes = append(classes, volumes.ClassOf(template))
 			addClassesOf(func(pvc string) bool {
@@ -88,6 +93,7 @@ func (s snapshot) selectedClasses() []string {
 			})
 		}
 	}
+
 	return slices.DeleteFunc(classes, func(class string) bool { return class == "" })
 }
 
@@ -118,10 +124,12 @@ func (p plannedPVC) line(to string) string {
 	if p.Pod == "" {
 		text += ", no pod"
 	}
+
 	target := "class " + p.TargetClass
 	if p.TargetClass == "" {
 		target = "the default class"
 	}
+
 	switch {
 	case p.Refusal != "":
 		return text + ") is refused"

@@ -43,6 +43,7 @@ func (v volumeFlags) spec(flags *pflag.FlagSet) (spec *v1alpha1.MigrationVolumes
 	if err := v.transfer.parse(flags); err != nil {
 		return nil, "", err
 	}
+
 	if !v.enabled {
 		for _, flag := range []string{"storage-class", "target-size", v.transfer.given} {
 			if flags.Changed(flag) {
@@ -51,6 +52,7 @@ func (v volumeFlags) spec(flags *pflag.FlagSet) (spec *v1alpha1.MigrationVolumes
 		}
 		return nil, "", nil
 	}
+
 	spec = &v1alpha1.MigrationVolumes{}
 	fields, _ := json.Marshal(v.transfer.fields) // plain data
 	if err := json.Unmarshal(fields, spec); err != nil {
@@ -59,6 +61,7 @@ func (v volumeFlags) spec(flags *pflag.FlagSet) (spec *v1alpha1.MigrationVolumes
 	if spec.TargetSizes, err = parseTargetSizes(v.targetSizes); err != nil {
 		return nil, "", err
 	}
+
 	spec.StorageClasses, otherClasses, err = parseStorageClasses(v.storageClasses)
 	return spec, otherClasses, err
 }
@@ -68,12 +71,14 @@ func parseTargetSizes(values []string) (sizes map[string]resource.Quantity, _ er
 	if len(values) > maxStorageClasses {
 		return nil, console.Usagef("Use * in the names.", "%d target sizes exceed the limit of %d", len(values), maxStorageClasses)
 	}
+
 	for _, value := range values {
 		pattern, text, isPair := strings.Cut(value, "=")
 		if !isPair {
 			pattern = "*"
 			text = value
 		}
+
 		size, err := resource.ParseQuantity(text)
 		if err != nil || size.CmpInt64(1<<20) < 0 || len(validation.IsDNS1123Subdomain(strings.ReplaceAll(pattern, "*", "x"))) > 0 {
 			return nil, console.Usagef("Use a size like 20Gi, or a PVC and a size like 'data-db-*=20Gi'.", "--target-size %q is not valid", value)
@@ -83,6 +88,7 @@ func parseTargetSizes(values []string) (sizes map[string]resource.Quantity, _ er
 		}
 		sizes[pattern] = size
 	}
+
 	return sizes, nil
 }
 
@@ -104,6 +110,7 @@ func parseStorageClasses(values []string) (mapping map[string]string, otherClass
 			mapping[from] = to
 		}
 	}
+
 	if len(mapping) > maxStorageClasses {
 		return nil, "", console.Usagef("Move the workloads in several Migrations.",
 			"%d StorageClasses exceed the limit of %d per Migration", len(mapping), maxStorageClasses)

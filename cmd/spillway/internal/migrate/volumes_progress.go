@@ -41,6 +41,7 @@ func (l transferLog) lines(all []v1alpha1.MigratedVolumes, now time.Time, period
 			lines = append(lines, "PVC "+text)
 		}
 	}
+
 	return lines
 }
 
@@ -57,12 +58,14 @@ func (w *progressWatcher) printTransfers(m *v1alpha1.Migration) (active bool) {
 	for _, line := range w.transferLog.lines(m.Status.Transfers, time.Now(), !tty || len(running) > 1) {
 		w.steps.Note("%s", line)
 	}
+
 	if action := downtimeAction(w.home.Flags, m); action != w.downtimeAction {
 		w.downtimeAction = action
 		if action != "" {
 			w.steps.Note("→ %s", action)
 		}
 	}
+
 	if len(running) > 0 {
 		w.steps.Current(transfers.Describe(running[0]))
 	}
@@ -96,10 +99,12 @@ func reportedTransfers(m *v1alpha1.Migration) []v1alpha1.VolumeTransfer {
 	if m.Spec.Volumes == nil {
 		return nil
 	}
+
 	peer := m.Spec.To.Peer
 	for _, w := range m.Status.Workloads {
 		peer = cmp.Or(peer, w.From)
 	}
+
 	var all []v1alpha1.VolumeTransfer
 	for _, reported := range m.Status.Transfers {
 		t := v1alpha1.VolumeTransfer{Spec: v1alpha1.VolumeTransferSpec{Namespace: m.Namespace, Release: m.Spec.Volumes.Release}}
@@ -111,11 +116,13 @@ func reportedTransfers(m *v1alpha1.Migration) []v1alpha1.VolumeTransfer {
 		if reported.To == "" {
 			t.Spec.From = peer
 		}
+
 		for _, name := range reported.PVCs {
 			t.Spec.PVCs = append(t.Spec.PVCs, v1alpha1.TransferPVC{Name: name})
 		}
 		all = append(all, t)
 	}
+
 	return all
 }
 

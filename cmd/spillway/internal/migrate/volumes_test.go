@@ -71,6 +71,7 @@ func TestTransferLog_DoesNotFlood(t *testing.T) {
 				now := clustertest.Ago(-time.Duration(second) * time.Second).Time
 				lines += len(log.lines([]v1alpha1.MigratedVolumes{transfers.Summary(transfer)}, now, periodic))
 			}
+
 			if lines != want {
 				t.Errorf("periodic %t: %d lines in a minute with two phases, want %d", periodic, lines, want)
 			}

@@ -61,6 +61,7 @@ func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone fun
 			w.transferLog[t.Name] = loggedTransfer{t.Phase, t.Reason, transfers.Describe(t), time.Now()}
 		}
 	}
+
 	err := cluster.WatchUntil(ctx, Source(w.home, w.migration.Namespace), cluster.ByName(w.migration.Name),
 		func(found map[string]*v1alpha1.Migration) bool {
 			current := found[w.migration.Namespace+"/"+w.migration.Name]
@@ -71,6 +72,7 @@ func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone fun
 			if current.Generation < w.migration.Generation {
 				return false // stale state from before this command's write
 			}
+
 			w.migration = current
 			w.printProgress(current)
 			if w.onUpdate != nil {
@@ -85,6 +87,7 @@ func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone fun
 	case errors.Is(err, context.Canceled):
 		return w.interruptedError()
 	}
+
 	return cluster.WrapError(w.home, fmt.Sprintf("wait until Migration %s %s", w.migration.Name, goal), err)
 }
 
@@ -102,6 +105,7 @@ func (w *progressWatcher) printProgress(current *v1alpha1.Migration) {
 	if current.Spec.Rollback && current.Status.ObservedGeneration < current.Generation {
 		return // the status may still describe the move that is to be undone
 	}
+
 	steps := stepsOf(current)
 	completed := int(current.Status.Step) - 1
 	switch current.Status.Phase {
@@ -110,9 +114,11 @@ func (w *progressWatcher) printProgress(current *v1alpha1.Migration) {
 	case v1alpha1.MigrationRollingBack, v1alpha1.MigrationRolledBack:
 		completed = 0
 	}
+
 	for ; w.reportedSteps < min(completed, len(steps)); w.reportedSteps++ { // one update may complete several steps
 		w.steps.OK(fmt.Sprintf("step %d of %d (%d %%)", w.reportedSteps+1, len(steps), steps[w.reportedSteps]), "")
 	}
+
 	newPhase := w.phase != current.Status.Phase
 	w.phase = current.Status.Phase
 	if copying := w.printTransfers(current); !copying || (newPhase && !w.steps.Style.TTY) {
@@ -134,12 +140,14 @@ func formatProgress(m *v1alpha1.Migration, bar bool) string {
 	if total > 0 {
 		parts = append(parts, fmt.Sprintf("%d of %d moved", moved, total))
 	}
+
 	steps := stepsOf(m)
 	messageHasStep := m.Status.Detail == "" && m.Status.Message != "" // an older controller writes no detail
 	movesForward := !IsFinished(m) && m.Status.Phase != v1alpha1.MigrationRollingBack
 	if step := m.Status.Step; step >= 1 && int(step) <= len(steps) && !messageHasStep && movesForward {
 		parts = append(parts, fmt.Sprintf("step %d of %d (%d %%)", step, len(steps), steps[step-1]))
 	}
+
 	text := string(phaseOf(m))
 	if m.Status.Message != "" {
 		text += ": " + statusMessage(m)
@@ -176,6 +184,7 @@ func statusError(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 			". To roll back: "+subcommand(ref, "rollback", m),
 			"the Migration %s is paused: %s", m.Name, statusMessage(m))
 	}
+
 	return nil
 }
 

@@ -80,6 +80,7 @@ func (o *options) parse(args []string, when, selector string, hasSelector bool) 
 	if len(args) == 0 || args[0] == "" {
 		return console.Usagef("Name one, as in: spillway offload shop --when Burst.", "there is no namespace to offload")
 	}
+
 	o.namespace = args[0]
 	if len(validation.IsDNS1123Label(o.namespace)) > 0 {
 		return console.Usagef("To list them: kubectl get namespaces", "%q is not a valid namespace name", o.namespace)
@@ -87,6 +88,7 @@ func (o *options) parse(args []string, when, selector string, hasSelector bool) 
 	if o.name != "" && len(validation.IsDNS1123Subdomain(o.name)) > 0 {
 		return console.Usagef("Use lower-case letters, digits and dashes.", "--name %q is not a valid OffloadPolicy name", o.name)
 	}
+
 	values := []v1alpha1.OffloadWhen{v1alpha1.OffloadBurst, v1alpha1.OffloadAlways, v1alpha1.OffloadAllowed, v1alpha1.OffloadNever}
 	if i := slices.IndexFunc(values, func(v v1alpha1.OffloadWhen) bool { return strings.EqualFold(string(v), when) }); i >= 0 {
 		o.when = values[i]
@@ -98,6 +100,7 @@ func (o *options) parse(args []string, when, selector string, hasSelector bool) 
 			return console.Usagef("Use a selector like app=web or 'tier notin (db)'.", "--selector %q is not valid: %v", selector, err)
 		}
 	}
+
 	return console.CheckRunFlags(o.timeout, o.format)
 }
 

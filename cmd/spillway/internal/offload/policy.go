@@ -33,6 +33,7 @@ func findPolicy(policies []*v1alpha1.OffloadPolicy, o options) (*v1alpha1.Offloa
 		return nil, console.Problemf("Add another policy with --name NAME, or change that one with --name "+defaultName+".",
 			"the OffloadPolicy %s selects other pods", defaultName)
 	}
+
 	return policies[named], nil
 }
 
@@ -42,6 +43,7 @@ func desiredPolicy(existing *v1alpha1.OffloadPolicy, o options) *v1alpha1.Offloa
 	if existing != nil {
 		p = existing.DeepCopy()
 	}
+
 	spec := &p.Spec
 	before := p.Spec.When
 	spec.When = cmp.Or(o.when, before, v1alpha1.OffloadBurst)
@@ -51,6 +53,7 @@ func desiredPolicy(existing *v1alpha1.OffloadPolicy, o options) *v1alpha1.Offloa
 	if o.peers != nil {
 		spec.Peers = choosePeers(spec.Peers, o.peers)
 	}
+
 	switch {
 	case spec.When != v1alpha1.OffloadBurst: // the API rejects the fields for bursts
 		spec.Burst = nil
@@ -62,6 +65,7 @@ func desiredPolicy(existing *v1alpha1.OffloadPolicy, o options) *v1alpha1.Offloa
 	case before != v1alpha1.OffloadBurst:
 		spec.Burst = &v1alpha1.Burst{Wait: v1alpha1.BurstWaitIfCapacityExpected}
 	}
+
 	return p
 }
 
@@ -74,12 +78,14 @@ func choosePeers(existing []v1alpha1.PeerChoice, names []string) (peers []v1alph
 		if slices.Contains(names[:i], name) {
 			continue
 		}
+
 		kept := slices.DeleteFunc(slices.Clone(existing), func(c v1alpha1.PeerChoice) bool { return c.Name != name })
 		if len(kept) == 0 {
 			kept = []v1alpha1.PeerChoice{{Name: name}}
 		}
 		peers = append(peers, kept...)
 	}
+
 	return peers
 }
 
@@ -91,6 +97,7 @@ func checkPeers(names []string, peerings []*v1alpha1.Peering) error {
 			known = append(known, p.Name)
 		}
 	}
+
 	for _, name := range names {
 		if name != anyPeer && !slices.Contains(known, name) {
 			return console.Problemf("It borrows from: "+cmp.Or(console.JoinNames(known, 10), "none")+".", "this cluster does not borrow from a peer %q", name)

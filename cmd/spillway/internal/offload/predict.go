@@ -42,15 +42,18 @@ func predict(live *state.Live, p *v1alpha1.OffloadPolicy) (workloads []Workload,
 	if p.Spec.When == v1alpha1.OffloadNever {
 		return nil, ""
 	}
+
 	nodes, nodesKnown := live.VirtualNodes()
 	pods, podsKnown := live.PodTemplates(p.Namespace)
 	if !nodesKnown || !podsKnown {
 		return nil, "you may not list them, or the nodes"
 	}
+
 	selector, err := metav1.LabelSelectorAsSelector(&p.Spec.PodSelector)
 	if err != nil {
 		return nil, err.Error()
 	}
+
 	namespace, _ := live.Namespace(p.Namespace)
 	set := state.PolicySet(withPolicy{live, p}, p.Namespace)
 	for _, pod := range pods {
@@ -72,13 +75,16 @@ func staysBecause(set policy.Set, namespace *corev1.Namespace, pod *corev1.Pod, 
 	case len(nodes) == 0:
 		return "there is no virtual node"
 	}
+
 	if bursts && applies.Spec.Burst != nil && applies.Spec.Burst.ZoneSpread == v1alpha1.ZoneSpreadPrefer {
 		pod.Spec.TopologySpreadConstraints = nil
 	}
+
 	// The webhook turns a topology spread constraint over hosts into a preference, so the prediction must not treat it
 	// as a requirement.
 	pod.Spec.TopologySpreadConstraints = slices.DeleteFunc(pod.Spec.TopologySpreadConstraints,
 		func(c corev1.TopologySpreadConstraint) bool { return c.TopologyKey == corev1.LabelHostname })
+
 	var reasons []string
 	for _, node := range nodes {
 		o := set.Check(namespace, pod, node)
@@ -89,5 +95,6 @@ func staysBecause(set policy.Set, namespace *corev1.Namespace, pod *corev1.Pod, 
 			reasons = append(reasons, reason)
 		}
 	}
+
 	return strings.Join(reasons[:min(len(reasons), maxReasons)], "; ")
 }

@@ -36,23 +36,27 @@ func (r *runner) run(ctx context.Context) (err error) {
 	if err := cluster.ProbeStep(ctx, r.home, r.steps); err != nil {
 		return err
 	}
+
 	live := r.home.Read(ctx)
 	existing, err := r.readPolicy(live)
 	if err != nil {
 		return err
 	}
+
 	want := desiredPolicy(existing, r.opts)
 	r.result.Policy = manifestOf(want)
 	workloads, unknown := predict(live, want)
 	if live.Err() != nil {
 		return live.Err()
 	}
+
 	r.result.Workloads = append(r.result.Workloads, workloads...)
 	if !r.opts.dryRun {
 		if err := r.apply(ctx, existing, want); err != nil {
 			return err
 		}
 	}
+
 	r.printEffect(ctx, live, want, unknown)
 	return nil
 }
@@ -77,6 +81,7 @@ func (r *runner) readPolicy(live *state.Live) (*v1alpha1.OffloadPolicy, error) {
 			return nil, console.Problemf(peerings.HowToPeer(r.home.Flags), "this cluster does not borrow from any peer")
 		}
 	}
+
 	return findPolicy(policies, r.opts)
 }
 
@@ -93,12 +98,14 @@ func (r *runner) apply(ctx context.Context, existing, want *v1alpha1.OffloadPoli
 		default:
 			stored, err = client.Patch(ctx, want.Name, types.MergePatchType, specPatch(existing, want), metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 		}
+
 		r.steps.Changed = err == nil
 		return console.WriteResult(existing != nil), cluster.WrapError(r.home, "write "+name, err)
 	})
 	if err != nil {
 		return err
 	}
+
 	return r.steps.Run("it is Ready", func() (string, error) { return "", r.waitUntilReady(ctx, stored) })
 }
 
@@ -119,6 +126,7 @@ func (r *runner) waitUntilReady(ctx context.Context, p *v1alpha1.OffloadPolicy) 
 		if current == nil || current.Status.ObservedGeneration < p.Generation {
 			return false
 		}
+
 		ready := meta.FindStatusCondition(current.Status.Conditions, v1alpha1.ConditionReady)
 		if ready != nil && ready.Status != metav1.ConditionTrue {
 			why = ready.Message
@@ -130,6 +138,7 @@ func (r *runner) waitUntilReady(ctx context.Context, p *v1alpha1.OffloadPolicy) 
 		return console.Problemf("It stays in place. To see the cluster's problems: "+r.home.Flags.Spillway("status"),
 			"the OffloadPolicy %s is not Ready after %s: %s", p.Name, r.opts.timeout, why)
 	}
+
 	return cluster.WrapError(r.home, "watch OffloadPolicy "+p.Name, err)
 }
 
@@ -139,6 +148,7 @@ func (r *runner) printEffect(ctx context.Context, live *state.Live, p *v1alpha1.
 	if r.opts.dryRun {
 		verb = "would run"
 	}
+
 	r.steps.Headline("New pods of OffloadPolicy %s/%s %s %s.", p.Namespace, p.Name, verb, map[v1alpha1.OffloadWhen]string{
 		v1alpha1.OffloadBurst: "at home, and in peers while home is full", v1alpha1.OffloadAlways: "only in peers",
 		v1alpha1.OffloadAllowed: "at home or in peers", v1alpha1.OffloadNever: "only at home",
@@ -146,6 +156,7 @@ func (r *runner) printEffect(ctx context.Context, live *state.Live, p *v1alpha1.
 	if unknown != "" {
 		r.steps.Note("The workloads were not checked: %s.", unknown)
 	}
+
 	staying := slices.DeleteFunc(slices.Clone(r.result.Workloads), func(w Workload) bool { return w.StaysBecause == "" })
 	switch {
 	case len(staying) > 0 && p.Spec.When == v1alpha1.OffloadAlways:
@@ -155,9 +166,11 @@ func (r *runner) printEffect(ctx context.Context, live *state.Live, p *v1alpha1.
 	case len(r.result.Workloads) > 0:
 		r.steps.Note("No workload has to stay at home (%d checked).", len(r.result.Workloads))
 	}
+
 	for _, w := range staying {
 		r.steps.Note("%s: %s", w.Name, w.StaysBecause)
 	}
+
 	if b := p.Spec.Burst; b != nil && b.Wait == v1alpha1.BurstWaitIfCapacityExpected && cmp.Or(b.ClusterAutoscaler, v1alpha1.AutoscalerNone) == v1alpha1.AutoscalerNone {
 		nodes, _ := live.Nodes()
 		if found := nodegroups.Read(ctx, r.home, state.Values(nodes)).Autoscalers; len(found) > 0 {

@@ -45,11 +45,13 @@ func (c Cluster) PeersByNode(pods []*corev1.Pod) map[string]string {
 	for _, node := range c.Nodes {
 		peerOf[node.Name] = node.Labels[v1alpha1.LabelPeer]
 	}
+
 	for _, p := range c.Peerings {
 		if p.Spec.Borrow != nil {
 			peerByName[v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)] = p.Name
 		}
 	}
+
 	mayBeVirtual := map[string]bool{}
 	for _, pod := range pods {
 		if _, known := peerOf[pod.Spec.NodeName]; !known && pod.Spec.NodeName != "" {
@@ -57,11 +59,13 @@ func (c Cluster) PeersByNode(pods []*corev1.Pod) map[string]string {
 			mayBeVirtual[pod.Spec.NodeName] = (may || !seen) && slices.ContainsFunc(pod.Spec.Tolerations, MayTolerateVirtualNode)
 		}
 	}
+
 	for name, may := range mayBeVirtual {
 		withoutPool := name
 		if i := strings.LastIndex(name, "."); i >= 0 {
 			withoutPool = name[:i]
 		}
+
 		switch peer, hasDefaultName := strings.CutPrefix(withoutPool, v1alpha1.VirtualNodeOf("", nil)); {
 		case c.PeeringsKnown:
 			peerOf[name] = cmp.Or(peerByName[name], peerByName[withoutPool])
@@ -71,6 +75,7 @@ func (c Cluster) PeersByNode(pods []*corev1.Pod) map[string]string {
 			peerOf[name] = peer
 		}
 	}
+
 	return peerOf
 }
 
@@ -135,6 +140,7 @@ func (c Cluster) Places(pods []*corev1.Pod) []Place {
 		}
 		byKey[k] = append(byKey[k], pod)
 	}
+
 	places := []Place{}
 	for _, k := range slices.SortedFunc(maps.Keys(byKey), func(a, b key) int { return cmp.Or(cmp.Compare(a.location, b.location), cmp.Compare(a.peer, b.peer)) }) {
 		place := Place{Location: k.location, Peer: k.peer, Count: len(byKey[k]), Pods: byKey[k]}

@@ -23,6 +23,7 @@ func Controller(pod *corev1.Pod) (kind, name string) {
 		kind = owner.Kind
 		name = owner.Name
 	}
+
 	var moving placement.Moving // a pod that is being replaced is detached from its ReplicaSet
 	if text := pod.Annotations[v1alpha1.AnnotationMoving]; text != "" && json.Unmarshal([]byte(text), &moving) == nil && moving.Controller != "" {
 		kind = "ReplicaSet"
@@ -40,6 +41,7 @@ func Status(pod *corev1.Pod) string {
 	if pod.DeletionTimestamp != nil {
 		return "Terminating"
 	}
+
 	for _, c := range pod.Status.Conditions {
 		if (c.Type == corev1.PodScheduled || c.Type == v1alpha1.PodConditionOffloaded) && c.Status == corev1.ConditionFalse && c.Reason != "" {
 			if c.Reason == v1alpha1.ReasonTwinCannotStart {
@@ -49,6 +51,7 @@ func Status(pod *corev1.Pod) string {
 			return c.Reason
 		}
 	}
+
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		if waiting := c.State.Waiting; waiting != nil && waiting.Reason != "" {
 			return waiting.Reason

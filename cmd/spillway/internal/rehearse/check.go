@@ -37,6 +37,7 @@ func (r *rehearsal) permissions() (out []cluster.Permission) {
 			out = append(out, cluster.Permission{Verb: verb, Group: group, Resource: resource, Namespace: namespace})
 		}
 	}
+
 	add(v1alpha1.GroupName, v1alpha1.VolumeTransferResource.Resource, "", "create", "patch", "delete")
 	add("storage.k8s.io", "storageclasses", "", "patch")
 	add("", "persistentvolumes", "", "patch")
@@ -53,6 +54,7 @@ func (r *rehearsal) permissions() (out []cluster.Permission) {
 func (r *rehearsal) prepare(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	r.class, err = r.home.Kube.StorageV1().StorageClasses().Get(ctx, r.opts.class, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
@@ -65,6 +67,7 @@ func (r *rehearsal) prepare(ctx context.Context) (err error) {
 		return console.Problemf("Name a class whose driver provisions disks at home.",
 			"StorageClass %s has the provisioner %s, which creates no disks", r.class.Name, r.class.Provisioner)
 	}
+
 	if err := r.checkExistingVolumes(ctx); err != nil {
 		return err
 	}
@@ -74,6 +77,7 @@ func (r *rehearsal) prepare(ctx context.Context) (err error) {
 	if len(r.nodes) == 0 {
 		return console.Problemf("See "+r.home.Flags.Spillway("status")+".", "this cluster borrows no capacity from %s", r.opts.peer)
 	}
+
 	_, err = r.home.VolumeTransfers.List(ctx, metav1.ListOptions{Limit: 1})
 	if apierrors.IsNotFound(err) {
 		return console.Problemf("Upgrade it: "+r.home.Flags.Spillway("install"), "Spillway in %s cannot transfer volumes", r.home.Title())
@@ -81,10 +85,12 @@ func (r *rehearsal) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return cluster.WrapError(r.home, "list VolumeTransfers", err)
 	}
+
 	controller, err := r.home.Kube.AppsV1().Deployments(v1alpha1.SystemNamespace).Get(ctx, cluster.ControllerName, metav1.GetOptions{})
 	if err != nil {
 		return cluster.WrapError(r.home, "read the image of Spillway's controller", err)
 	}
+
 	_, err = r.home.Kube.Discovery().ServerResourcesForGroupVersion("security.openshift.io/v1")
 	r.objects = newObjects(r.opts, &controller.Spec.Template.Spec, err == nil)
 	return nil
@@ -96,6 +102,7 @@ func (r *rehearsal) checkExistingVolumes(ctx context.Context) error {
 	if err != nil {
 		return cluster.WrapError(r.home, "list PersistentVolumes", err)
 	}
+
 	for i := range list.Items {
 		pv := &list.Items[i]
 		if pv.Spec.StorageClassName == r.class.Name && pv.Spec.ClaimRef == nil && r.opts.size.Cmp(pv.Spec.Capacity[corev1.ResourceStorage]) <= 0 {

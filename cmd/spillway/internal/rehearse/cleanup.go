@@ -48,6 +48,7 @@ func (r *rehearsal) endTransfers(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -58,6 +59,7 @@ func (r *rehearsal) deleteWorkload(ctx context.Context) error {
 	if len(r.volumes) == 0 {
 		_ = r.adoptVolume(ctx) // at worst, the volume keeps the reclaim policy of its class
 	}
+
 	return r.poll(ctx, func() (string, error) {
 		return "", errors.Join(
 			ignoreNotFound(core.Pods(o.namespace).Delete(ctx, o.readerName(), options)),
@@ -73,6 +75,7 @@ func (r *rehearsal) waitUntilGone(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return r.poll(ctx, func() (string, error) {
 		for _, name := range r.volumes {
 			if _, err := r.home.Kube.CoreV1().PersistentVolumes().Get(ctx, name, metav1.GetOptions{}); err == nil {

@@ -91,6 +91,7 @@ func (o objects) podSpec(pvc string, readOnly bool) corev1.PodSpec {
 		security.RunAsGroup = id
 		security.FSGroup = id
 	}
+
 	return corev1.PodSpec{
 		SecurityContext: security, ImagePullSecrets: o.controller.ImagePullSecrets,
 		AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false), TerminationGracePeriodSeconds: new(int64(2)),

@@ -95,6 +95,7 @@ func (o *options) complete() error {
 	case o.size.Sign() <= 0 || o.timeout <= 0:
 		return console.Usagef(usage, "--size and --timeout must be positive")
 	}
+
 	o.class = class
 	o.remoteClass = remoteClass
 	o.peer = strings.TrimPrefix(o.peer, "peer/")

@@ -62,16 +62,19 @@ func newSimulation(f faults, namespace string) *simulation {
 				Containers: []corev1.Container{{Image: "spillwayd:1"}},
 			}}}},
 	)}
+
 	s.r = &rehearsal{
 		opts: options{class: "standard", remoteClass: "fast", peer: "west", namespace: namespace, timeout: time.Minute},
 		home: &cluster.Cluster{Kube: s.kube, VolumeTransfers: s}, steps: console.NewSteps(console.Terminal{Out: &s.out}, ""),
 	}
+
 	on := func(verb, resource string, do func(clienttesting.Action)) {
 		s.kube.PrependReactor(verb, resource, func(a clienttesting.Action) (bool, runtime.Object, error) {
 			do(a)
 			return false, nil, nil
 		})
 	}
+
 	on("create", "persistentvolumeclaims", func(a clienttesting.Action) {
 		pvc := a.(clienttesting.CreateAction).GetObject().(*corev1.PersistentVolumeClaim)
 		pvc.UID = "pvc"
@@ -83,6 +86,7 @@ func newSimulation(f faults, namespace string) *simulation {
 		}
 		_ = s.kube.Tracker().Add(pv)
 	})
+
 	on("delete", "persistentvolumeclaims", func(clienttesting.Action) {
 		volumes := corev1.SchemeGroupVersion.WithResource("persistentvolumes")
 		if pv, err := s.kube.Tracker().Get(volumes, "", "pv"); err == nil && !s.keepsVolume &&
@@ -90,6 +94,7 @@ func newSimulation(f faults, namespace string) *simulation {
 			_ = s.kube.Tracker().Delete(volumes, "", "pv")
 		}
 	})
+
 	on("create", "deployments", func(clienttesting.Action) { s.replacePod("home-1") })
 	on("delete", "deployments", func(clienttesting.Action) { s.removePod() })
 	on("create", "pods", func(a clienttesting.Action) {
@@ -142,11 +147,13 @@ func (s *simulation) Create(_ context.Context, t *v1alpha1.VolumeTransfer, _ met
 	if s.interrupt != nil {
 		s.interrupt()
 	}
+
 	t.Status.Phase = s.phase
 	t.Status.Message = "no space"
 	if s.phase != "" {
 		return t, nil
 	}
+
 	t.Status.Phase = v1alpha1.TransferCompleted
 	t.Status.Volumes = []v1alpha1.TransferVolume{{RetainedVolume: "retained", SourcePVC: "source"}}
 	if t.Spec.To == "" || s.staysAtHome {
@@ -202,6 +209,7 @@ func (s *simulation) left(t *testing.T) (kinds []string) {
 			kinds = append(kinds, kind)
 		}
 	}
+
 	slices.Sort(kinds)
 	return kinds
 }
@@ -237,14 +245,17 @@ func TestRun(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
+
 				if row.interrupted {
 					row.interrupt = cancel
 				}
+
 				s := newSimulation(row.faults, "")
 				err := s.r.run(ctx)
 				if (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 					t.Errorf("got %v, want %q", err, row.want)
 				}
+
 				failed := slices.IndexFunc(s.r.steps.Done, func(step console.Step) bool { return !step.OK })
 				if row.failedStep != "" && (failed < 0 || s.r.steps.Done[failed].Name != row.failedStep) {
 					t.Errorf("want %q to fail:\n%s", row.failedStep, &s.out)
@@ -252,6 +263,7 @@ func TestRun(t *testing.T) {
 				if got := strings.Join(s.left(t), " "); got != row.left {
 					t.Errorf("left %q, want %q", got, row.left)
 				}
+
 				class, _ := s.kube.StorageV1().StorageClasses().Get(t.Context(), "standard", metav1.GetOptions{})
 				if got := class.Annotations[v1alpha1.AnnotationRehearsed]; (got == "disk.example.com") != (row.want == "") {
 					t.Errorf("the class has the annotation %q", got)
@@ -266,16 +278,19 @@ func TestRun_InExistingNamespace(t *testing.T) {
 	if err := s.r.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, spec := range s.created {
 		got = append(got, fmt.Sprintf("%s %s>%s %s %s", spec.Namespace, spec.From, spec.To, spec.PVCs[0].UID, spec.PVCs[0].StorageClassName))
 	}
+
 	if want := []string{"shop >west pvc fast", "shop west> pvc standard"}; !slices.Equal(got, want) {
 		t.Errorf("created the transfers %q", got)
 	}
 	if slices.ContainsFunc(s.kube.Actions(), func(a clienttesting.Action) bool { return a.GetResource().Resource == "namespaces" }) {
 		t.Error("the user's namespace was touched")
 	}
+
 	o := s.r.objects
 	for _, spec := range []corev1.PodSpec{o.deployment().Spec.Template.Spec, o.reader("source").Spec} {
 		if why := migration.PodSecurityViolations("restricted", &corev1.Pod{Spec: spec}); why != "" {
@@ -298,6 +313,7 @@ func TestRun_RefusesBeforeWriting(t *testing.T) {
 					ObjectMeta: metav1.ObjectMeta{Name: "spare"}, Spec: corev1.PersistentVolumeSpec{StorageClassName: "standard"},
 				})
 			}
+
 			edit(&s.r.opts)
 			if err := s.r.run(t.Context()); err == nil || !strings.Contains(err.Error(), want) || s.r.steps.Changed {
 				t.Errorf("got %v, want %q", err, want)
@@ -340,6 +356,7 @@ func TestCommand_PrintsFailureAsJSON(t *testing.T) {
 	if err := cmd.ExecuteContext(t.Context()); err == nil {
 		t.Fatal("succeeded without a peer")
 	}
+
 	var got Result
 	if err := json.Unmarshal(out.Bytes(), &got); err != nil || got.OK || got.Changed || got.StorageClass != "standard" ||
 		got.Error == nil || !strings.Contains(got.Error.Message, `no Peering "west"`) {

@@ -45,6 +45,7 @@ func (r *rehearsal) run(ctx context.Context) error {
 	if err := r.prepare(ctx); err != nil {
 		return err
 	}
+
 	r.steps.Headline("Rehearsing StorageClass %s with peer %s, in namespace %s.", r.class.Name, r.opts.peer, r.objects.namespace)
 	r.steps.Changed = true
 	err := r.rehearse(ctx)
@@ -59,6 +60,7 @@ func (r *rehearsal) run(ctx context.Context) error {
 	if err := r.steps.Run("StorageClass annotated", func() (string, error) { return "", r.annotate(ctx) }); err != nil {
 		return err
 	}
+
 	r.steps.Headline("Migrations can now move the volumes of the driver %s.", r.driver)
 	return nil
 }
@@ -66,6 +68,7 @@ func (r *rehearsal) run(ctx context.Context) error {
 func (r *rehearsal) rehearse(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.timeout)
 	defer cancel()
+
 	var filesAtHome []string
 	for _, step := range []struct {
 		name string
@@ -88,6 +91,7 @@ func (r *rehearsal) rehearse(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -101,10 +105,12 @@ func (r *rehearsal) start(ctx context.Context) error {
 			return cluster.WrapError(r.home, "create a temporary namespace", err)
 		}
 	}
+
 	pvc, err := core.PersistentVolumeClaims(o.namespace).Create(ctx, o.pvc(), create)
 	if err != nil {
 		return cluster.WrapError(r.home, "create the scratch PVC", err)
 	}
+
 	r.pvcUID = pvc.UID
 	if _, err := r.home.Kube.AppsV1().Deployments(o.namespace).Create(ctx, o.deployment(), create); err != nil {
 		return cluster.WrapError(r.home, "create the scratch Deployment", err)
@@ -123,15 +129,18 @@ func (r *rehearsal) adoptVolume(ctx context.Context) error {
 	if err != nil || pvc.Spec.VolumeName == "" {
 		return err
 	}
+
 	pv, err := core.PersistentVolumes().Get(ctx, pvc.Spec.VolumeName, metav1.GetOptions{})
 	if err != nil {
 		return err
 	}
+
 	provisioner := pv.Annotations["pv.kubernetes.io/provisioned-by"]
 	if provisioner == "" || pv.CreationTimestamp.Before(&pvc.CreationTimestamp) {
 		return console.Problemf(avoidExistingVolume,
 			"the scratch PVC was bound to the existing PersistentVolume %s, and has written a file to it", pv.Name)
 	}
+
 	r.volumes = append(r.volumes, pv.Name)
 	r.driver = provisioner
 	if pv.Spec.CSI != nil {
@@ -140,6 +149,7 @@ func (r *rehearsal) adoptVolume(ctx context.Context) error {
 	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return nil
 	}
+
 	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q},"spec":{"persistentVolumeReclaimPolicy":"Delete"}}`, pv.UID)
 	_, err = core.PersistentVolumes().Patch(ctx, pv.Name, types.MergePatchType, patch, metav1.PatchOptions{})
 	return err
@@ -151,6 +161,7 @@ func (r *rehearsal) transfer(ctx context.Context, back bool) error {
 	if err != nil {
 		return cluster.WrapError(r.home, "create a VolumeTransfer", err)
 	}
+
 	return r.poll(ctx, func() (string, error) {
 		current, err := r.home.VolumeTransfers.Get(ctx, transfer.Name, metav1.GetOptions{})
 		switch {
@@ -161,6 +172,7 @@ func (r *rehearsal) transfer(ctx context.Context, back bool) error {
 		case current.Status.Phase != v1alpha1.TransferCompleted:
 			return describeTransfer(current), nil
 		}
+
 		for _, volume := range current.Status.Volumes {
 			r.volumes = append(r.volumes, volume.RetainedVolume)
 			r.retainedPVC = volume.SourcePVC
@@ -207,10 +219,12 @@ func (r *rehearsal) remount(ctx context.Context) error {
 func (r *rehearsal) annotate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	class, err := r.home.Kube.StorageV1().StorageClasses().Get(ctx, r.class.Name, metav1.GetOptions{}) // another rehearsal may have ended
 	if err != nil {
 		return cluster.WrapError(r.home, "get StorageClass "+r.class.Name, err)
 	}
+
 	peers := strings.FieldsFunc(class.Annotations[v1alpha1.AnnotationRehearsedPeers], func(r rune) bool { return r == ',' })
 	peers = slices.Compact(slices.Sorted(slices.Values(append(peers, r.opts.peer+"/"+r.opts.remoteClass))))
 	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q,"annotations":{%q:%q,%q:%q}}}`, r.class.UID, v1alpha1.AnnotationRehearsed, r.driver,

@@ -29,12 +29,14 @@ func (r *rehearsal) verifyNextPod(ctx context.Context, inPeer bool) error {
 		if err != nil {
 			return "", err
 		}
+
 		i := slices.IndexFunc(list.Items, func(pod corev1.Pod) bool {
 			return pod.DeletionTimestamp == nil && !podstatus.IsTerminal(&pod) && (r.pod == nil || pod.UID != r.pod.UID)
 		})
 		if i < 0 {
 			return r.withWarning(ctx, "waiting for the next pod"), nil
 		}
+
 		pod := &list.Items[i]
 		files, done, err := checkFiles(pod.Status.InitContainerStatuses, r.files)
 		if err != nil || !done || pod.Status.Phase != corev1.PodRunning {
@@ -43,6 +45,7 @@ func (r *rehearsal) verifyNextPod(ctx context.Context, inPeer bool) error {
 		if inPeer != slices.ContainsFunc(r.nodes, func(n corev1.Node) bool { return n.Name == pod.Spec.NodeName }) {
 			return "", console.Problemf(doNotMigrate, "pod %s runs on node %s, where its volume should not be", pod.Name, pod.Spec.NodeName)
 		}
+
 		r.pod = pod
 		r.files = files
 		return "", nil
@@ -56,6 +59,7 @@ func (r *rehearsal) verifyRetained(ctx context.Context, want []string) error {
 	if err != nil {
 		return cluster.WrapError(r.home, "create a pod for the retained disk", err)
 	}
+
 	err = r.poll(ctx, func() (string, error) {
 		pod, err := pods.Get(ctx, reader.Name, metav1.GetOptions{})
 		if err != nil {
@@ -69,6 +73,7 @@ func (r *rehearsal) verifyRetained(ctx context.Context, want []string) error {
 	if err != nil {
 		return err
 	}
+
 	return cluster.WrapError(r.home, "delete pod "+reader.Name, pods.Delete(ctx, reader.Name, metav1.DeleteOptions{}))
 }
 
@@ -79,6 +84,7 @@ func checkFiles(statuses []corev1.ContainerStatus, want []string) (found []strin
 	if i < 0 {
 		return nil, false, nil
 	}
+
 	exit := cmp.Or(statuses[i].State.Terminated, statuses[i].LastTerminationState.Terminated)
 	switch {
 	case exit == nil:
@@ -87,6 +93,7 @@ func checkFiles(statuses []corev1.ContainerStatus, want []string) (found []strin
 		return nil, true, console.Problemf(doNotMigrate, "the volume cannot be verified: %s",
 			strings.TrimSpace(cmp.Or(exit.Message, exit.Reason)))
 	}
+
 	found = strings.Fields(exit.Message)
 	if len(found) == 0 || slices.ContainsFunc(want, func(name string) bool { return !slices.Contains(found, name) }) {
 		return nil, true, console.Problemf(doNotMigrate, "the volume has lost data that an earlier pod wrote")
@@ -125,6 +132,7 @@ func latestWarning(events []corev1.Event, prefix string, since time.Time) (suffi
 			since = seen.Time
 		}
 	}
+
 	return suffix
 }
 
@@ -147,6 +155,7 @@ func (r *rehearsal) poll(ctx context.Context, check func() (waitingFor string, e
 			}
 			r.steps.Progress("%s", last)
 		}
+
 		select {
 		case <-time.After(cluster.PollInterval):
 		case <-ctx.Done():

@@ -96,6 +96,7 @@ with PVCs stay with their volumes, and pods of a group (a PodGroup, or burst.tog
 			return runRepatriate(cmd.Context(), term, opts)
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVarP(&opts.namespace, "namespace", "n", "", "namespace of the policies (default: that of the context)")
@@ -131,6 +132,7 @@ func (r *runner) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.home = home
 	if r.opts.allNamespaces {
 		namespace = metav1.NamespaceAll
@@ -142,18 +144,22 @@ func (r *runner) run(ctx context.Context) error {
 		func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
 		return err
 	}
+
 	live := home.Read(ctx)
 	policies, _ := live.Required().Policies(namespace)
 	if live.Err() != nil {
 		return live.Err()
 	}
+
 	selected, err := selectPolicies(home.Flags, state.Values(policies), r.opts.names, namespace)
 	if err != nil {
 		return err
 	}
+
 	for _, p := range selected {
 		r.sets[p.Namespace] = state.PolicySet(live, p.Namespace)
 	}
+
 	if live.Err() != nil {
 		return live.Err()
 	}
@@ -165,6 +171,7 @@ func (r *runner) run(ctx context.Context) error {
 			home.Flags.Kubectl("describe offloadpolicies"), home.Flags.Spillway("explain pod/NAME"))
 		return nil
 	}
+
 	return r.steps.Run("the pods are home", func() (string, error) { return r.waitForPods(ctx, namespace) })
 }
 
@@ -185,6 +192,7 @@ func selectPolicies(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy
 				"the OffloadPolicy %q does not burst (when: %s)", p.Name, p.Spec.When)
 		}
 	}
+
 	for _, name := range names {
 		if !slices.Contains(all, name) {
 			action := "There is none."
@@ -194,6 +202,7 @@ func selectPolicies(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy
 			return nil, console.Problemf(action, "there is no OffloadPolicy %q in namespace %q", name, namespace)
 		}
 	}
+
 	if len(selected) == 0 {
 		scope := "this cluster"
 		if namespace != "" {
@@ -202,6 +211,7 @@ func selectPolicies(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy
 		return nil, console.Problemf("Choose a namespace with -n, or --all-namespaces.",
 			"no OffloadPolicy of %s bursts (when: Burst)", scope)
 	}
+
 	return selected, nil
 }
 
@@ -214,6 +224,7 @@ func (r *runner) annotate(ctx context.Context, selected []*v1alpha1.OffloadPolic
 	if err != nil {
 		return fmt.Errorf("encode patch: %w", err)
 	}
+
 	for _, p := range selected {
 		name := p.Namespace + "/" + p.Name
 		err := r.steps.Run("OffloadPolicy "+name+" is annotated", func() (string, error) {
@@ -224,10 +235,12 @@ func (r *runner) annotate(ctx context.Context, selected []*v1alpha1.OffloadPolic
 		if err != nil {
 			return err
 		}
+
 		r.steps.Changed = true
 		r.selected[name] = true
 		r.result.Policies = append(r.result.Policies, name)
 	}
+
 	return nil
 }
 
@@ -237,9 +250,11 @@ func (r *runner) waitForPods(ctx context.Context, namespace string) (string, err
 	if err != nil {
 		return "", cluster.WrapError(r.home, "list the virtual nodes", err)
 	}
+
 	for i := range nodes.Items {
 		r.virtualNodes[nodes.Items[i].Name] = true
 	}
+
 	var offloaded map[string]int
 	var staying map[blockedPods]int
 	err = cluster.WatchUntil(ctx, cluster.NamespacedPodSource(r.home, namespace), metav1.ListOptions{},
@@ -249,14 +264,17 @@ func (r *runner) waitForPods(ctx context.Context, namespace string) (string, err
 			for _, n := range offloaded {
 				remaining += n
 			}
+
 			r.result.Pods = max(r.result.Pods, remaining)
 			r.result.Home = r.result.Pods - remaining
 			if remaining == 0 {
 				return true
 			}
+
 			r.steps.Progress("%d of %d came home", r.result.Home, r.result.Pods)
 			return false
 		})
+
 	r.reportStaying(staying)
 	switch {
 	case err == nil && r.result.Pods == 0 && len(staying) > 0:
@@ -268,6 +286,7 @@ func (r *runner) waitForPods(ctx context.Context, namespace string) (string, err
 	case !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled):
 		return "", cluster.WrapError(r.home, "watch pods", err)
 	}
+
 	return "", r.incompleteError(context.WithoutCancel(ctx), offloaded)
 }
 
@@ -284,6 +303,7 @@ func (r *runner) countOffloaded(pods map[string]*corev1.Pod) (moving map[string]
 		if pod.CreationTimestamp.After(r.requestedAt) || p == nil || !r.selected[p.Namespace+"/"+p.Name] {
 			continue
 		}
+
 		name := p.Namespace + "/" + p.Name
 		why := set.StaysInPeer(pod)
 		if why == "" {
@@ -292,6 +312,7 @@ func (r *runner) countOffloaded(pods map[string]*corev1.Pod) (moving map[string]
 			staying[blockedPods{Policy: name, Reason: why}]++
 		}
 	}
+
 	return moving, staying
 }
 
@@ -307,6 +328,7 @@ func (r *runner) reportStaying(staying map[blockedPods]int) {
 func (r *runner) incompleteError(ctx context.Context, offloaded map[string]int) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
+
 	var lines []string
 	for _, name := range slices.Sorted(maps.Keys(offloaded)) {
 		namespace, policy, _ := strings.Cut(name, "/")
@@ -322,9 +344,11 @@ func (r *runner) incompleteError(ctx context.Context, offloaded map[string]int) 
 				s.Reason = c.Message
 			}
 		}
+
 		r.result.Blocked = append(r.result.Blocked, s)
 		lines = append(lines, fmt.Sprintf("%s of %s: %s", console.Plural(s.Pods, "pod"), name, s.Reason))
 	}
+
 	return console.Problemf("They move home once there is capacity. To see where a pod is: "+
 		r.home.Flags.Spillway("explain pod/NAME -n NAMESPACE"),
 		"%d of %s came home; remaining: %s", r.result.Home, console.Plural(r.result.Pods, "pod"), strings.Join(lines, "; "))

@@ -39,12 +39,14 @@ func (s consumerState) planDiscard(controllerAlive bool) discardPlan {
 		if controllerAlive {
 			plan.waiting = append(plan.waiting, t.Name)
 		}
+
 		for _, v := range t.Status.Volumes {
 			if t.Status.Phase == v1alpha1.TransferAborting {
 				abortedTargets = append(abortedTargets, v.TargetVolume)
 			}
 		}
 	}
+
 	for _, pv := range cluster.Pointers(s.pvs) {
 		transferred := pv.Annotations[v1alpha1.AnnotationTransferredBy] != "" || volumes.IsNewOrdinal(pv) || s.isAuxiliary(pv.Name)
 		if (transferred && len(plan.waiting) == 0) || slices.Contains(abortedTargets, pv.Name) {
@@ -70,6 +72,7 @@ func Discard(ctx context.Context, c *cluster.Cluster, steps *console.Steps, peer
 	if err != nil {
 		return nil, err
 	}
+
 	plan := s.planDiscard(controllerAlive)
 	for _, t := range plan.abort {
 		if err := Request(ctx, c, t, map[string]any{"abort": true}); err != nil {
@@ -77,6 +80,7 @@ func Discard(ctx context.Context, c *cluster.Cluster, steps *console.Steps, peer
 		}
 		steps.Changed = true
 	}
+
 	for _, pv := range plan.giveUp {
 		switch err := giveUp(ctx, c, pv); {
 		case apierrors.IsConflict(err):
@@ -86,6 +90,7 @@ func Discard(ctx context.Context, c *cluster.Cluster, steps *console.Steps, peer
 		}
 		steps.Changed = true
 	}
+
 	return plan.waiting, nil
 }
 
@@ -105,15 +110,18 @@ func giveUp(ctx context.Context, c *cluster.Cluster, pv *corev1.PersistentVolume
 	if err := pvs.Delete(ctx, pv.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pv.UID))}); err != nil {
 		return err
 	}
+
 	latest, err := pvs.Get(ctx, pv.Name, metav1.GetOptions{})
 	if err != nil || latest.UID != pv.UID {
 		return err
 	}
+
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"resourceVersion": latest.ResourceVersion,
 		"finalizers": slices.DeleteFunc(latest.Finalizers, func(f string) bool { return f == v1alpha1.FinalizerVolume })}})
 	if err != nil {
 		return err
 	}
+
 	_, err = pvs.Patch(ctx, pv.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 	return err
 }

@@ -74,24 +74,29 @@ func readConsumer(ctx context.Context, c *cluster.Cluster, peer string) (s consu
 	if s.transfers, err = List(ctx, c); err != nil {
 		return s, err
 	}
+
 	s.transfers = slices.DeleteFunc(s.transfers, func(t v1alpha1.VolumeTransfer) bool { return !Involves(&t, peer) })
 	pvs, err := cluster.IgnoreForbidden(c.Kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer}))
 	if pvs == nil {
 		return s, cluster.WrapError(c, "list PersistentVolumes", err)
 	}
+
 	s.pvsKnown = true
 	s.pvs = slices.DeleteFunc(pvs.Items, func(pv corev1.PersistentVolume) bool {
 		at := pv.Labels[v1alpha1.LabelPeer]
 		givenUp := pv.DeletionTimestamp != nil && !slices.Contains(pv.Finalizers, v1alpha1.FinalizerVolume)
 		return at == "" || (peer != "" && at != peer) || givenUp
 	})
+
 	if len(s.transfers) == 0 {
 		return s, nil
 	}
+
 	retained, err := c.Kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelVolumeTransfer})
 	if err != nil {
 		return s, cluster.WrapError(c, "list PersistentVolumes", err)
 	}
+
 	for _, pv := range cluster.Pointers(retained.Items) {
 		if pv.Annotations[v1alpha1.AnnotationOverwrittenBy] != "" {
 			s.overwritten = append(s.overwritten, pv.Name)
@@ -149,6 +154,7 @@ func (s consumerState) transferBlockers(ref cluster.KubeconfigRef) []Blocker {
 			}
 		}
 	}
+
 	return out
 }
 
@@ -188,6 +194,7 @@ func (s consumerState) onlyCopy(ref cluster.KubeconfigRef, name, peer, transfer 
 		b.WayOut = "No PVC uses it; delete it: " + ref.Kubectl("delete pv", name)
 		return b
 	}
+
 	workload := "KIND/NAME"
 	migration := ""
 	if i := slices.IndexFunc(s.transfers, func(t v1alpha1.VolumeTransfer) bool { return t.Name == transfer }); i >= 0 {
@@ -195,6 +202,7 @@ func (s consumerState) onlyCopy(ref cluster.KubeconfigRef, name, peer, transfer 
 		workload = strings.ToLower(string(w.Kind)) + "/" + w.Name
 		migration = s.transfers[i].Annotations[v1alpha1.AnnotationMigration]
 	}
+
 	b.WayOut = "Move it home: " + ref.Spillway("migrate", workload, "-n", namespace, "--to home --volumes")
 	for _, disk := range Retained(ref, s.transfers) {
 		if disk.Transfer != transfer || disk.PVC != pvc {
@@ -204,6 +212,7 @@ func (s consumerState) onlyCopy(ref cluster.KubeconfigRef, name, peer, transfer 
 			b.Loss += ", because an aborted rollback has partly overwritten its retained disk"
 			break
 		}
+
 		b.Loss = fmt.Sprintf("all writes since %s are lost; its retained disk at home stays (PersistentVolume %s)",
 			disk.CommitTime(), disk.Volume)
 		if migration != "" {
@@ -212,6 +221,7 @@ func (s consumerState) onlyCopy(ref cluster.KubeconfigRef, name, peer, transfer 
 				ref.Spillway("migrate rollback", migration, "-n", namespace, "--discard-writes"))
 		}
 	}
+
 	return b
 }
 
@@ -222,17 +232,20 @@ func AtProvider(ctx context.Context, c *cluster.Cluster, clusterID string) ([]Bl
 	if clusterID != "" {
 		twins += "=" + clusterID
 	}
+
 	pvcs, err := cluster.IgnoreForbidden(c.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx,
 		metav1.ListOptions{LabelSelector: twins}))
 	if err != nil {
 		return nil, cluster.WrapError(c, "list the PVCs of tenants", err)
 	}
+
 	var out []Blocker
 	for i := 0; pvcs != nil && i < len(pvcs.Items); i++ {
 		if pvc := &pvcs.Items[i]; volumes.HasOnlyCopy(pvc) {
 			out = append(out, twinBlocker(pvc))
 		}
 	}
+
 	pods, err := cluster.ListPods(ctx, c, metav1.ListOptions{LabelSelector: twins + "," + batchv1.JobNameLabel})
 	for _, pod := range cluster.Pointers(pods) {
 		if isMover(pod) && pod.DeletionTimestamp == nil && !podstatus.IsTerminal(pod) {

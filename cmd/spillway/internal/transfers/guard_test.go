@@ -47,6 +47,7 @@ func TestBlockers(t *testing.T) {
 	ordinal := volumeInCloud("pv-0", "", func(pv *corev1.PersistentVolume) { pv.Annotations[v1alpha1.AnnotationOriginalClass] = "ssd" })
 	overwritten := stateWith(transferred(), moved)
 	overwritten.overwritten = []string{"retained-0"}
+
 	cases := map[string]string{}
 	for name, s := range map[string]consumerState{
 		"a volume of class spillway":           stateWith(nil, volumeInCloud("pv-0", "")),
@@ -92,18 +93,22 @@ func TestPlanDiscard(t *testing.T) {
 				t.Status.Phase = row.phase
 				t.Spec.Abort = row.abort
 			})
+
 			plan := stateWith(transfer, volumeInCloud("moved", "earlier"), volumeInCloud("target-0", ""),
 				volumeInCloud("of-class-spillway", "")).planDiscard(!row.noController)
 			var got []string
 			for _, t := range plan.abort {
 				got = append(got, "abort "+t.Name)
 			}
+
 			for _, pv := range plan.giveUp {
 				got = append(got, "give up "+pv.Name)
 			}
+
 			for _, name := range plan.waiting {
 				got = append(got, "wait "+name)
 			}
+
 			if diff := cmp.Diff(row.want, got); diff != "" {
 				t.Errorf("%s (-want +got):\n%s", name, diff)
 			}
@@ -120,6 +125,7 @@ func TestRetained_OmitsReusedDisks(t *testing.T) {
 		t.Spec.Method = v1alpha1.TransferDiscardWrites
 		t.Status.Phase = v1alpha1.TransferSwitching
 	})
+
 	for _, all := range [][]v1alpha1.VolumeTransfer{{*cleared}, {*clustertest.Transferred(), *back}} {
 		if disks := Retained(cluster.KubeconfigRef{}, all); len(disks) > 0 {
 			t.Errorf("retained: %v", disks)

@@ -49,6 +49,7 @@ func Describe(t v1alpha1.MigratedVolumes) string {
 	if t.To != "" {
 		destination = t.To
 	}
+
 	parts := []string{string(t.Phase)}
 	if t.Phase == "" {
 		parts[0] = "Pending"
@@ -56,6 +57,7 @@ func Describe(t v1alpha1.MigratedVolumes) string {
 	if p := t.Progress; p != nil && (t.Phase == v1alpha1.TransferCopying || t.Phase == v1alpha1.TransferFinalizing) {
 		parts = append(parts, describeCopy(*p, t.Phase)...)
 	}
+
 	text := fmt.Sprintf("%s to %s: %s", console.JoinNames(t.PVCs, 3), destination, strings.Join(parts, ", "))
 	if t.Reason != "" && t.Message != "" { // without a reason, the message only repeats the phase
 		text += ": " + t.Message
@@ -77,6 +79,7 @@ func describeCopy(p v1alpha1.TransferProgress, phase v1alpha1.TransferPhase) []s
 	if p.SkippedBytes > 0 {
 		parts = append(parts, console.ByteCount(p.SkippedBytes)+" proved unchanged")
 	}
+
 	if p.ReadsAll {
 		parts = append(parts, "read in full (neither ext4 nor xfs)")
 	}
@@ -154,6 +157,7 @@ func Orphaned(ref cluster.KubeconfigRef, all []v1alpha1.VolumeTransfer, pvs []*c
 			orphans[pv.Name] = pv
 		}
 	}
+
 	for i := range all {
 		t := &all[i]
 		release := ref.Spillway("migrate release volumetransfer/" + t.Name)
@@ -166,11 +170,13 @@ func Orphaned(ref cluster.KubeconfigRef, all []v1alpha1.VolumeTransfer, pvs []*c
 			case !Retains(t.Status.Phase) || pv.Annotations[v1alpha1.AnnotationRetainedBy] != t.Name:
 				continue
 			}
+
 			disks = append(disks, RetainedDisk{Namespace: t.Spec.Namespace, PVC: v.PVC, Peer: orphans[v.Volume].Labels[v1alpha1.LabelPeer],
 				Volume: v.Volume, Size: orphans[v.Volume].Spec.Capacity.Storage().String(), Transfer: t.Name, Release: release})
 			delete(orphans, v.Volume)
 		}
 	}
+
 	return disks
 }
 

@@ -43,6 +43,7 @@ func summarize(all []*v1alpha1.Peering, request string) Result {
 		if !hasTunnel(p) {
 			continue
 		}
+
 		peer := Peer{Name: p.Name, TunnelUp: peerings.IsConditionTrue(p, v1alpha1.ConditionTunnelUp), terminating: !isReconciled(p)}
 		if up := peerings.Condition(p, v1alpha1.ConditionTunnelUp); up != nil && !peer.TunnelUp {
 			peer.downReason = up.Reason
@@ -51,9 +52,11 @@ func summarize(all []*v1alpha1.Peering, request string) Result {
 			peer.State = status.Peer
 			peer.switched = status.Switched
 		}
+
 		result.Switched = result.Switched || peer.switched
 		result.Peers = append(result.Peers, peer)
 	}
+
 	slices.SortFunc(result.Peers, func(a, b Peer) int { return cmp.Compare(a.Name, b.Name) })
 	return result
 }
@@ -84,12 +87,14 @@ func (r Result) pendingBeforeSwitch() []string {
 	if !slices.ContainsFunc(r.Peers, func(p Peer) bool { return p.State != "" }) {
 		return []string{"the controller to announce new keys (an older controller never does: upgrade it)"}
 	}
+
 	var out []string
 	for _, p := range r.Peers {
 		if p.delaysSwitch() {
 			out = append(out, p.describe())
 		}
 	}
+
 	if out == nil {
 		return []string{"the controller to switch"}
 	}
@@ -109,6 +114,7 @@ func (r Result) pendingAfterSwitch(wasUp []string) []string {
 			out = append(out, p.describe())
 		}
 	}
+
 	return out
 }
 

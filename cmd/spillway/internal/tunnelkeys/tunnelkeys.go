@@ -50,6 +50,7 @@ type Result struct {
 func Rotate(ctx context.Context, c *cluster.Cluster, steps *console.Steps, o Options) (*Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
+
 	r := &rotation{cluster: c, steps: steps, options: o, result: Result{Peers: []Peer{}}}
 	for _, step := range []struct {
 		name string
@@ -63,6 +64,7 @@ func Rotate(ctx context.Context, c *cluster.Cluster, steps *console.Steps, o Opt
 			return &r.result, err
 		}
 	}
+
 	for _, p := range r.result.Peers {
 		if p.Forced && p.State != v1alpha1.PeerKeysAcknowledged {
 			steps.Warned("peer "+p.Name, "has not acknowledged the keys: "+forceCost)
@@ -90,6 +92,7 @@ func (r *rotation) start(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	namespace, err := c.Kube.CoreV1().Namespaces().Get(ctx, v1alpha1.AgentNamespace, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return "", cluster.WrapError(c, "read the namespace "+v1alpha1.AgentNamespace, err)
@@ -101,6 +104,7 @@ func (r *rotation) start(ctx context.Context) (string, error) {
 	if err := cluster.RequireControllerIfVisible(ctx, c); err != nil {
 		return "", err
 	}
+
 	r.request = namespace.Annotations[v1alpha1.AnnotationRotateKeys]
 	before := summarize(cluster.Pointers(all), r.request)
 	for _, p := range before.Peers {
@@ -108,6 +112,7 @@ func (r *rotation) start(ctx context.Context) (string, error) {
 			r.wasUp = append(r.wasUp, p.Name)
 		}
 	}
+
 	outcome := "continuing an earlier request"
 	if r.request == "" || before.Switched {
 		r.request = rand.Text()
@@ -135,10 +140,12 @@ func (r *rotation) waitForSwitch(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
+
 	err := r.waitUntilNone(ctx, r.pendingBeforeSwitch)
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return "", cluster.WrapError(r.cluster, "list Peerings", err)
 	}
+
 	ref := r.cluster.Ref()
 	action := fmt.Sprintf("The old keys stay in use, and the controller switches by itself once all peers have acknowledged. To cancel: %s.",
 		ref.Kubectl("annotate namespace", v1alpha1.AgentNamespace, v1alpha1.AnnotationRotateKeys+"-"))
@@ -152,9 +159,11 @@ func (r *rotation) waitForSwitch(ctx context.Context) (string, error) {
 func (r *rotation) forceAfterDelay(ctx context.Context) error {
 	delayCtx, cancel := context.WithTimeout(ctx, min(forceDelay, r.options.Timeout/2))
 	defer cancel()
+
 	if err := r.waitUntilNone(delayCtx, r.pendingBeforeSwitch); !errors.Is(err, context.DeadlineExceeded) {
 		return cluster.WrapError(r.cluster, "list Peerings", err)
 	}
+
 	for _, p := range r.result.Peers {
 		if p.delaysSwitch() {
 			r.forced = append(r.forced, p.Name)
@@ -170,6 +179,7 @@ func (r *rotation) waitForPeers(ctx context.Context) (string, error) {
 		return "", console.Problemf("`"+r.cluster.Ref().Spillway("doctor")+"` checks each hop of the tunnel.",
 			"the new keys are in use, but after %s there is no confirmation from %s", r.options.Timeout, join(r.pendingAfterSwitch()))
 	}
+
 	var names []string
 	for _, p := range r.result.Peers {
 		if p.State == v1alpha1.PeerKeysAcknowledged {
@@ -184,6 +194,7 @@ func (r *rotation) waitUntilNone(ctx context.Context, pending func() []string) e
 	// Progress drops lines that follow each other closely, so the Peerings are polled and the last state is shown too.
 	ticker := time.NewTicker(cluster.PollInterval)
 	defer ticker.Stop()
+
 	for {
 		list, err := r.cluster.Peerings.List(ctx, metav1.ListOptions{})
 		switch {
@@ -201,6 +212,7 @@ func (r *rotation) waitUntilNone(ctx context.Context, pending func() []string) e
 		case ctx.Err() == nil:
 			r.steps.Progress("waiting for the API server: %s", cluster.StatusMessage(err))
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

@@ -49,12 +49,14 @@ func TestResult_Pending(t *testing.T) {
 			if row.edit != nil {
 				row.edit(p)
 			}
+
 			result := summarize([]*v1alpha1.Peering{p, {ObjectMeta: metav1.ObjectMeta{Name: "without-tunnel"}}}, "new")
 			result.Peers[0].Forced = row.forced
 			wasUp := []string{"cloud"}
 			if row.wasDown {
 				wasUp = nil
 			}
+
 			got := join(result.pendingBeforeSwitch())
 			if result.Switched {
 				got += join(result.pendingAfterSwitch(wasUp))

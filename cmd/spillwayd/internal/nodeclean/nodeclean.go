@@ -50,6 +50,7 @@ func (c Cleaner) removeState() error {
 			return fmt.Errorf("remove state file: %w", err)
 		}
 	}
+
 	dir := filepath.Dir(c.StateFile)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(entries) > 0) {
@@ -61,6 +62,7 @@ func (c Cleaner) removeState() error {
 	if err != nil && !errors.Is(err, syscall.EBUSY) { // a mount point cannot be removed
 		return fmt.Errorf("remove state directory: %w", err)
 	}
+
 	return nil
 }
 
@@ -76,18 +78,21 @@ func (c Cleaner) Run(ctx context.Context, port uint16, log *zap.Logger) error {
 		}
 		return nil
 	}))
+
 	served := make(chan error, 1)
 	go func() {
 		served <- c.serve(ctx, port, httpserver.Config{Handler: mux, Limits: httpserver.SmallLimits(), Log: log})
 	}()
 	retry := time.NewTicker(retryInterval)
 	defer retry.Stop()
+
 	for {
 		err := c.Clean(ctx)
 		if err == nil {
 			clean.Store(true)
 			return <-served
 		}
+
 		_, _ = fmt.Fprintln(c.ErrOut, "spillwayd: retrying:", err)
 		select {
 		case <-ctx.Done():
@@ -103,11 +108,13 @@ func (c Cleaner) Run(ctx context.Context, port uint16, log *zap.Logger) error {
 func (c Cleaner) serve(ctx context.Context, port uint16, config httpserver.Config) error {
 	retry := time.NewTicker(retryInterval)
 	defer retry.Stop()
+
 	for {
 		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort("", strconv.Itoa(int(port))))
 		if err == nil {
 			return httpserver.Run(ctx, listener, config)
 		}
+
 		_, _ = fmt.Fprintln(c.ErrOut, "spillwayd: retrying:", err)
 		select {
 		case <-ctx.Done():

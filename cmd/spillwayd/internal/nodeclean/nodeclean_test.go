@@ -32,17 +32,20 @@ func TestClean_State(t *testing.T) {
 					}
 				}
 			}
+
 			cleaned := 0
 			c := Cleaner{StateFile: filepath.Join(dir, "spillway", "node.json"),
 				CleanKernel: func(context.Context) error {
 					cleaned++
 					return nil
 				}}
+
 			for range 2 {
 				if err := c.Clean(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			if got := strings.Join(listFiles(t, dir), " "); got != row.remaining || cleaned != 2 {
 				t.Errorf("remaining %q, want %q; kernel cleaned %d times, want 2", got, row.remaining, cleaned)
 			}
@@ -57,6 +60,7 @@ func TestClean_KernelError(t *testing.T) {
 	if err := errors.Join(os.Mkdir(filepath.Dir(file), 0o700), os.WriteFile(file, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	errKernel := errors.New("not permitted")
 	c := Cleaner{StateFile: file, CleanKernel: func(context.Context) error { return errKernel }}
 	if err := c.Clean(t.Context()); !errors.Is(err, errKernel) {
@@ -79,5 +83,6 @@ func listFiles(t *testing.T, dir string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return out
 }

@@ -24,15 +24,18 @@ func TestServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	server := New(listener)
 	config, err := httpserver.SelfSigned()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var wg sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
 	defer wg.Wait()
 	defer stop()
+
 	wg.Go(func() { server.Run(ctx, nil, http.NotFoundHandler(), zap.NewNop()) })
 	wg.Go(func() {
 		webhook := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "webhook") })
@@ -41,6 +44,7 @@ func TestServer(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	get := func(name, path string) string {
 		t.Helper()
 		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
@@ -50,12 +54,14 @@ func TestServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer response.Body.Close()
+
 		body, err := io.ReadAll(response.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return fmt.Sprint(response.StatusCode, " ", string(body))
 	}
+
 	const usagePath = "/v1/resource"
 	if got := get(admission.ServiceHost, "/steer"); got != "200 webhook" {
 		t.Errorf("the webhook: %s", got)
@@ -63,10 +69,12 @@ func TestServer(t *testing.T) {
 	if got := get("", usagePath); !strings.HasPrefix(got, "503 ") {
 		t.Errorf("usage before it is mounted: %s", got)
 	}
+
 	unmount := server.MountUsage(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.URL.Path) }))
 	if got := get("", usagePath); got != "200 "+usagePath {
 		t.Errorf("usage: %s", got)
 	}
+
 	unmount()
 	if got := get("", usagePath); !strings.HasPrefix(got, "503 ") {
 		t.Errorf("usage after it is unmounted: %s", got)

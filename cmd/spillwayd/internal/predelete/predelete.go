@@ -39,10 +39,12 @@ func Check(ctx context.Context, peerings peeringclient.Peerings, timeout time.Du
 			list = &v1alpha1.PeeringList{}
 			err = nil
 		}
+
 		listErr = err
 		if err != nil {
 			return false, nil
 		}
+
 		names = nil
 		active := false
 		for i := range list.Items {
@@ -60,5 +62,6 @@ func Check(ctx context.Context, peerings peeringclient.Peerings, timeout time.Du
 	case err != nil:
 		return fmt.Errorf("the release is not deleted, because the Peerings cannot be listed: %w\n%s", cmp.Or(listErr, err), advice)
 	}
+
 	return nil
 }

@@ -42,6 +42,7 @@ func parse(file io.Reader) []netip.AddrPort {
 	if err != nil || !slices.ContainsFunc(config.Search, func(domain string) bool { return strings.HasPrefix(domain, "svc.") }) {
 		return nil
 	}
+
 	var out []netip.AddrPort
 	for _, text := range config.Servers {
 		if a, err := netip.ParseAddr(text); err == nil && a.Zone() == "" {

@@ -23,6 +23,7 @@ func (c *globalOptions) cluster(name string) (*lab.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	l, err := lab.Attach(labName)
 	if err != nil {
 		return nil, err
@@ -30,6 +31,7 @@ func (c *globalOptions) cluster(name string) (*lab.Cluster, error) {
 	if found := l.Cluster(name); found != nil {
 		return found, nil
 	}
+
 	var names []string
 	for _, cluster := range l.Clusters() {
 		names = append(names, cluster.Name())
@@ -51,6 +53,7 @@ func cutCommand(c *globalOptions) *cobra.Command {
 			return c.updateLink(cmd, args[0], func(l *lab.Link) error { return l.Cut(lab.CutMode(mode)) })
 		},
 	}
+
 	cmd.Flags().StringVar(&mode, "mode", string(lab.Refuse), "refuse or blackhole")
 	return cmd
 }
@@ -66,6 +69,7 @@ func slowCommand(c *globalOptions) *cobra.Command {
 			return c.updateLink(cmd, args[0], func(l *lab.Link) error { return l.Slow(rtt) })
 		},
 	}
+
 	cmd.Flags().DurationVar(&rtt, "rtt", rtt, "latency to add to each round trip; 0 removes it")
 	return cmd
 }
@@ -154,10 +158,12 @@ func buildCommand() *cobra.Command {
 			if len(args) == 0 {
 				args = lab.AllBinaryNames()
 			}
+
 			paths, err := lab.Binaries(cmd.Context(), cmd.ErrOrStderr(), args...)
 			if err != nil {
 				return err
 			}
+
 			for _, name := range args {
 				fmt.Fprintln(cmd.OutOrStdout(), paths[name])
 			}
@@ -180,15 +186,18 @@ func kubectlCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			path, err := lab.Binary(cmd.Context(), "kubectl", cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
+
 			kubectl := exec.CommandContext(cmd.Context(), path, args...)
 			kubectl.Env = append(os.Environ(), "KUBECONFIG="+filepath.Join(lab.Dir(name), "kubeconfig"))
 			kubectl.Stdin = os.Stdin
 			kubectl.Stdout = os.Stdout
 			kubectl.Stderr = os.Stderr
+
 			err = kubectl.Run()
 			var exit *exec.ExitError
 			if errors.As(err, &exit) {

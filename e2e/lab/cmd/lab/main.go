@@ -31,14 +31,17 @@ func main() { os.Exit(run()) }
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+
 	err := newRootCommand().ExecuteContext(ctx)
 	if err == nil {
 		return 0
 	}
+
 	var exit exitCode
 	if errors.As(err, &exit) {
 		return int(exit)
 	}
+
 	fmt.Fprintln(os.Stderr, "lab: "+err.Error())
 	return 1
 }
@@ -64,6 +67,7 @@ func newRootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
+
 	root.PersistentFlags().StringVar(&c.lab, "lab", "", "name of the lab (default: the only lab)")
 	root.AddCommand(upCommand(), serveCommand(), downCommand(&c), statusCommand(&c), buildCommand(),
 		cutCommand(&c), slowCommand(&c), restoreCommand(&c), killCommand(&c), restartCommand(&c),
@@ -77,6 +81,7 @@ func resolveLab(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	switch {
 	case name != "":
 		for _, n := range names {

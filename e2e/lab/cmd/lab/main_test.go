@@ -40,6 +40,7 @@ func TestCommand(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
+
 	t.Setenv("TMPDIR", "/var/tmp")            // the user's own can be too long for the lab's Unix sockets
 	t.Setenv("SPILLWAY_LAB_DIR", t.TempDir()) // hides the user's other labs
 	mustRun := func(args ...string) string {
@@ -50,19 +51,23 @@ func TestCommand(t *testing.T) {
 		}
 		return out
 	}
+
 	expectError := func(want string, args ...string) {
 		t.Helper()
 		if out, err := runLab(t, args...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("lab %s: got %v, want %q\n%s", strings.Join(args, " "), err, want, out)
 		}
 	}
+
 	expectError("lab up", "down")
 	expectError(`unknown kube-proxy mode "ipvs"`, "up", "--name", "one", "--kube-proxy", "ipvs")
 	out := mustRun("up", "--name", "one", "--clusters", "c", "--nodes", "1")
 	t.Cleanup(func() { _, _ = runLab(t, "down", "one") })
+
 	if !strings.Contains(out, "export KUBECONFIG=") || !strings.Contains(out, "ready after") {
 		t.Errorf("up says:\n%s", out)
 	}
+
 	expectError("already running", "up", "--name", "one")
 	expectError("no cluster", "cut", "d")
 	expectError("unknown cut mode", "cut", "c", "--mode", "half")
@@ -71,6 +76,7 @@ func TestCommand(t *testing.T) {
 	if out := mustRun("status"); !strings.Contains(out, "cut (blackhole)") {
 		t.Errorf("status says:\n%s", out)
 	}
+
 	mustRun("restore", "c")
 	mustRun("slow", "c", "--rtt", "10ms")
 	mustRun("restart", "c", "kube-scheduler")
@@ -84,6 +90,7 @@ func TestCommand(t *testing.T) {
 	if out := mustRun("requests", "c"); !strings.Contains(out, "nodes") {
 		t.Errorf("requests says:\n%s", out)
 	}
+
 	mustRun("down")
 	expectError("no such lab", "down", "one")
 }
@@ -95,10 +102,12 @@ func TestUpOptions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := opts.Clusters[0]
 	if c.Real != 0 || c.Simulated[0].Count != 3 || !strings.Contains(warning, "need root") {
 		t.Errorf("without root: %+v, output %q", c, warning)
 	}
+
 	want := []corev1.Taint{
 		{Key: "gpu", Value: "yes", Effect: corev1.TaintEffectNoSchedule},
 		{Key: "alone", Effect: corev1.TaintEffectNoExecute},
@@ -109,6 +118,7 @@ func TestUpOptions(t *testing.T) {
 	if opts, warning, _ := o.labOptions(true); opts.Clusters[0].Real != 2 || warning != "" {
 		t.Errorf("as root: %+v, output %q", opts, warning)
 	}
+
 	o.clusters = []string{"a", "b"}
 	o.networks = []string{"blocks", "flat"}
 	o.policies = true
@@ -119,12 +129,14 @@ func TestUpOptions(t *testing.T) {
 	if opts, _, _ := o.labOptions(false); opts.Clusters[1].Network != "" || opts.Clusters[1].Policies {
 		t.Errorf("simulated nodes with a network: %+v", opts.Clusters)
 	}
+
 	o.storage = true
 	for _, root := range []bool{true, false} {
 		if opts, _, _ := o.labOptions(root); opts.Clusters[1].Storage != root {
 			t.Errorf("--storage with root = %t: %+v", root, opts.Clusters)
 		}
 	}
+
 	for flag, want := range map[string][]bool{"b": {false, true}, allClusters: {true, true}} {
 		t.Run(flag, func(t *testing.T) {
 			o.karpenter = []string{flag}
@@ -133,14 +145,17 @@ func TestUpOptions(t *testing.T) {
 			}
 		})
 	}
+
 	o.proxy = "nftables"
 	if opts, _, _ := o.labOptions(true); opts.Clusters[1].KubeProxy != realnode.NFTables {
 		t.Errorf("--kube-proxy nftables: %+v", opts.Clusters)
 	}
+
 	o.networks = []string{"pools"}
 	if opts, _, _ := o.labOptions(true); opts.Clusters[1].Network != realnode.Pools {
 		t.Errorf("one network for all: %+v", opts.Clusters)
 	}
+
 	for name, mutate := range map[string]func(*upOptions){
 		"--network": func(o *upOptions) { o.networks = []string{"pools", "flat", "flat"} },
 		"--cpu":     func(o *upOptions) { o.cpu = "lots" },

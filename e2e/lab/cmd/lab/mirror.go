@@ -31,17 +31,21 @@ func mirrorCommand() *cobra.Command {
 				return err
 			}
 			defer os.RemoveAll(dir)
+
 			if err := lab.PackReleases(cmd.Context(), cmd.ErrOrStderr(), dir); err != nil {
 				return err
 			}
+
 			listener, err := (&net.ListenConfig{}).Listen(cmd.Context(), "tcp", address)
 			if err != nil {
 				return fmt.Errorf("serve release files: %w", err)
 			}
+
 			fmt.Fprintf(cmd.OutOrStdout(), "SPILLWAY_LAB_MIRROR=http://%s\n", listener.Addr())
 			return serveFiles(cmd.Context(), listener, http.FileServer(http.Dir(dir)))
 		},
 	}
+
 	cmd.Flags().StringVar(&address, "address", address, "address to listen on; other machines need a non-loopback address")
 	return cmd
 }

@@ -65,12 +65,14 @@ func serve(ctx context.Context, in io.Reader) error {
 	if err := json.NewDecoder(in).Decode(&request); err != nil {
 		return fmt.Errorf("read serve request (`lab serve` is for `lab up` only): %w", err)
 	}
+
 	request.Options.Progress = m
 	l, err := lab.Up(ctx, request.Options)
 	if err != nil {
 		m.send(startupMessage{Error: err.Error()})
 		return err
 	}
+
 	err = runUntilStopped(ctx, l, m, request)
 	err = errors.Join(err, l.Down(context.WithoutCancel(ctx)))
 	if err != nil {
@@ -91,6 +93,7 @@ func runUntilStopped(ctx context.Context, l *lab.Lab, m *startupReporter, reques
 			return err
 		}
 	}
+
 	return l.Serve(ctx, func() { m.send(startupMessage{Ready: true}) })
 }
 
@@ -115,6 +118,7 @@ func redirectOutput(path string) error {
 		return fmt.Errorf("open the lab's log: %w", err)
 	}
 	defer f.Close()
+
 	for _, fd := range []int{syscall.Stdout, syscall.Stderr} {
 		if err := unix.Dup3(int(f.Fd()), fd, 0); err != nil {
 			return fmt.Errorf("redirect the lab's output: %w", err)

@@ -39,6 +39,7 @@ func statusCommand(c *globalOptions) *cobra.Command {
 			return printOutput(cmd.OutOrStdout(), format, all, func(w io.Writer) { printStatus(w, all) })
 		},
 	}
+
 	addOutputFlag(cmd, &format)
 	return cmd
 }
@@ -68,12 +69,14 @@ func listStatuses(ctx context.Context, labName string) ([]labStatus, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if labName != "" {
 		if _, err := resolveLab(labName); err != nil {
 			return nil, err
 		}
 		names = []string{labName}
 	}
+
 	all := []labStatus{}
 	for _, name := range names {
 		state, err := lab.ReadState(name)
@@ -83,12 +86,14 @@ func listStatuses(ctx context.Context, labName string) ([]labStatus, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		s := labStatus{State: state, Alive: lab.IsAlive(name), Kubeconfig: filepath.Join(lab.Dir(name), "kubeconfig")}
 		if s.Alive && s.Serve && s.Ready {
 			s.Live, _ = lab.Statuses(ctx, name) // the lab may be shutting down
 		}
 		all = append(all, s)
 	}
+
 	return all, nil
 }
 
@@ -96,6 +101,7 @@ func printStatus(w io.Writer, all []labStatus) {
 	if len(all) == 0 {
 		fmt.Fprintln(w, "There is no lab. Start one with `lab up`.")
 	}
+
 	for _, s := range all {
 		fmt.Fprintf(w, "lab %s: %s, since %s\n", s.Name, describeOwner(s), s.Created.Local().Format("15:04:05"))
 		fmt.Fprintf(w, "kubeconfig %s\n", s.Kubeconfig)
@@ -154,6 +160,7 @@ func requestsCommand(c *globalOptions) *cobra.Command {
 			return printOutput(cmd.OutOrStdout(), format, counts, func(w io.Writer) { printRequests(w, counts) })
 		},
 	}
+
 	addOutputFlag(cmd, &format)
 	return cmd
 }
@@ -187,6 +194,7 @@ func downCommand(c *globalOptions) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			var errs []error
 			for _, name := range names {
 				if err := lab.DownNamed(cmd.Context(), name, force); err != nil {
@@ -198,6 +206,7 @@ func downCommand(c *globalOptions) *cobra.Command {
 			return errors.Join(errs...)
 		},
 	}
+
 	cmd.Flags().BoolVar(&all, "all", false, "remove all labs of this user")
 	cmd.Flags().BoolVar(&force, "force", false, "remove the lab even if a running test owns it; the test is killed")
 	return cmd

@@ -76,6 +76,7 @@ func upCommand() *cobra.Command {
 			return up(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), o)
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&o.name, "name", "demo", "name of the lab")
 	f.StringSliceVar(&o.clusters, "clusters", []string{"east", "west"}, "names of the clusters")
@@ -104,6 +105,7 @@ func upCommand() *cobra.Command {
 	f.BoolVar(&o.metrics, "metrics", false, "run metrics-server beside each cluster (kubectl top, autoscalers)")
 	f.StringSliceVar(&o.karpenter, "karpenter", nil,
 		"run Karpenter beside each cluster, or beside those named; its NodePool default adds and removes simulated nodes")
+
 	f.Lookup("karpenter").NoOptDefVal = allClusters
 	f.BoolVar(&o.spillway, "spillway", false, "build spillwayd from this checkout and run it in each cluster")
 	f.BoolVar(&o.tunnel, "tunnel", false,
@@ -138,6 +140,7 @@ func (o upOptions) validate(isRoot bool) error {
 	case versions > 1 && versions != len(o.clusters):
 		return fmt.Errorf("--kubernetes has %d versions for %d clusters: specify one for all, or one per cluster", versions, len(o.clusters))
 	}
+
 	for _, name := range o.karpenter {
 		if name != allClusters && !slices.Contains(o.clusters, name) {
 			return fmt.Errorf("--karpenter names the cluster %q, which is not in --clusters", name)
@@ -154,16 +157,19 @@ func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 	if err := o.validate(isRoot); err != nil {
 		return opts, "", err
 	}
+
 	if o.real > 0 && !isRoot {
 		warning = fmt.Sprintf("Real nodes need root. You get simulated nodes instead (%d per cluster): the API servers and the\n"+
 			"scheduler are real, the pods are not processes. For real nodes run: sudo lab up --real %d\n", o.real, o.real)
 		o.nodes = o.nodes + o.real
 		o.real = 0
 	}
+
 	group, err := o.nodeGroup()
 	if err != nil {
 		return opts, "", err
 	}
+
 	for i, name := range o.clusters {
 		c := lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{group}, Real: o.real, Metrics: o.metrics}
 		c.Karpenter = slices.Contains(o.karpenter, name) || slices.Contains(o.karpenter, allClusters)
@@ -173,12 +179,14 @@ func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 		if len(o.versions) > 0 {
 			c.Kubernetes = o.versions[i%len(o.versions)]
 		}
+
 		c.KubeProxy = realnode.ProxyMode(o.proxy)
 		c.StatusInterval = o.statusInterval
 		c.Policies = o.policies && warning == ""
 		c.Storage = o.storage && warning == ""
 		opts.Clusters = append(opts.Clusters, c)
 	}
+
 	return opts, warning, nil
 }
 
@@ -193,6 +201,7 @@ func (o upOptions) nodeGroup() (lab.NodeGroup, error) {
 		}
 		g.Capacity[name] = q
 	}
+
 	for _, l := range o.labels {
 		key, value, ok := strings.Cut(l, "=")
 		if !ok || key == "" {
@@ -200,6 +209,7 @@ func (o upOptions) nodeGroup() (lab.NodeGroup, error) {
 		}
 		g.Labels[key] = value
 	}
+
 	for _, t := range o.taints {
 		taint, err := parseTaint(t)
 		if err != nil {
@@ -228,18 +238,22 @@ func up(ctx context.Context, out, progress io.Writer, o upOptions) error {
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprint(progress, warning)
 	if _, err := lab.ReadState(o.name); err == nil && lab.IsAlive(o.name) {
 		return fmt.Errorf("lab %s is already running: stop it with `lab down %s`, or choose another --name", o.name, o.name)
 	}
+
 	start := time.Now()
 	if err := startOwner(ctx, progress, serveRequest{opts, o.spillway, o.tunnel, o.database}); err != nil {
 		return err
 	}
+
 	state, err := lab.ReadState(o.name)
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintf(progress, "ready after %.1f s\n", time.Since(start).Seconds())
 	return printQuickStart(out, state)
 }
@@ -258,11 +272,13 @@ func startOwner(ctx context.Context, progress io.Writer, request serveRequest) e
 	if err != nil {
 		return err
 	}
+
 	r, w, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	defer r.Close()
+
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args = []string{"lab", "serve"}
 	cmd.Stdin = strings.NewReader(string(input))
@@ -274,12 +290,14 @@ func startOwner(ctx context.Context, progress io.Writer, request serveRequest) e
 	if err != nil {
 		return fmt.Errorf("start the lab's owner: %w", err)
 	}
+
 	// Ctrl-C reaches only this process. Forward it, and keep reading until the owner has cleaned up.
 	stop := context.AfterFunc(ctx, func() {
 		fmt.Fprintln(progress, "interrupted: stopping the lab")
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 	})
 	defer stop()
+
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -287,6 +305,7 @@ func startOwner(ctx context.Context, progress io.Writer, request serveRequest) e
 		if err := json.Unmarshal(lines.Bytes(), &m); err != nil {
 			return fmt.Errorf("read from the lab's owner: %w", err)
 		}
+
 		switch {
 		case m.Ready:
 			return nil
@@ -297,6 +316,7 @@ func startOwner(ctx context.Context, progress io.Writer, request serveRequest) e
 			fmt.Fprint(progress, m.Progress)
 		}
 	}
+
 	return fmt.Errorf("the lab's owner exited unexpectedly (%w): is the machine out of memory?", cmd.Wait())
 }
 

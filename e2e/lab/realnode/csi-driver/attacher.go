@@ -46,11 +46,13 @@ func runAttacher(ctx context.Context, log *zap.Logger, kubeconfig string, c *con
 	if err != nil {
 		return fmt.Errorf("read kubeconfig: %w", err)
 	}
+
 	config.QPS = -1
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return fmt.Errorf("create client: %w", err)
 	}
+
 	factory := informers.NewSharedInformerFactory(client, 0)
 	attachments := factory.Storage().V1().VolumeAttachments()
 	pvs := factory.Core().V1().PersistentVolumes()
@@ -60,6 +62,7 @@ func runAttacher(ctx context.Context, log *zap.Logger, kubeconfig string, c *con
 	}
 	queue := workqueue.NewTypedDelayingQueue[struct{}]()
 	context.AfterFunc(ctx, queue.ShutDown)
+
 	enqueue := func(any) { queue.Add(struct{}{}) }
 	handler := cache.ResourceEventHandlerFuncs{AddFunc: enqueue, UpdateFunc: func(_, obj any) { enqueue(obj) }, DeleteFunc: enqueue}
 	for _, informer := range []cache.SharedIndexInformer{attachments.Informer(), pvs.Informer()} {
@@ -67,8 +70,10 @@ func runAttacher(ctx context.Context, log *zap.Logger, kubeconfig string, c *con
 			return err
 		}
 	}
+
 	factory.Start(ctx.Done())
 	defer factory.Shutdown()
+
 	factory.WaitForCacheSync(ctx.Done())
 	for {
 		key, shutdown := queue.Get()
@@ -88,10 +93,12 @@ func (a attacher) reconcile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	pvs, err := a.pvs.List(labels.Everything())
 	if err != nil {
 		return err
 	}
+
 	var errs []error
 	inUse := map[string]bool{}
 	for _, va := range attachments {
@@ -103,6 +110,7 @@ func (a attacher) reconcile(ctx context.Context) error {
 			errs = append(errs, fmt.Errorf("reconcile the attachment of PV %s to node %s: %w", pvName(va), va.Spec.NodeName, err))
 		}
 	}
+
 	for _, pv := range pvs {
 		if pv.DeletionTimestamp != nil && !inUse[pv.Name] && slices.Contains(pv.Finalizers, a.finalizer) {
 			pv = pv.DeepCopy()
@@ -111,6 +119,7 @@ func (a attacher) reconcile(ctx context.Context) error {
 			errs = append(errs, err)
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -136,6 +145,7 @@ func (a attacher) reconcileAttachment(ctx context.Context, va *storagev1.VolumeA
 		_, err := client.UpdateStatus(ctx, va, metav1.UpdateOptions{})
 		return err
 	}
+
 	_, err := client.Update(ctx, va, metav1.UpdateOptions{})
 	return err
 }
@@ -148,6 +158,7 @@ func (a attacher) attach(ctx context.Context, va *storagev1.VolumeAttachment) er
 	if pv.DeletionTimestamp != nil {
 		return fmt.Errorf("PV %s is being deleted", pv.Name)
 	}
+
 	if !slices.Contains(pv.Finalizers, a.finalizer) {
 		pv = pv.DeepCopy()
 		pv.Finalizers = append(pv.Finalizers, a.finalizer)

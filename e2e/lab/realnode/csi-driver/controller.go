@@ -38,6 +38,7 @@ func (*controller) ControllerGetCapabilities(context.Context,
 			Type: &csi.ControllerServiceCapability_Rpc{Rpc: &csi.ControllerServiceCapability_RPC{Type: t}},
 		})
 	}
+
 	return resp, nil
 }
 
@@ -52,17 +53,20 @@ func requestedFSType(req *csi.CreateVolumeRequest) (string, error) {
 		if shared {
 			continue
 		}
+
 		switch c.GetAccessMode().GetMode() {
 		case csi.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER, csi.VolumeCapability_AccessMode_MULTI_NODE_SINGLE_WRITER,
 			csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY:
 			return "", status.Error(codes.InvalidArgument,
 				"a disk attaches to one node at a time: for ReadWriteMany or ReadOnlyMany use the class shared")
 		}
+
 		fsType = cmp.Or(c.GetMount().GetFsType(), ext4)
 		if fsType != ext4 && fsType != xfs {
 			return "", status.Errorf(codes.InvalidArgument, "file system %q is not supported: use ext4 or xfs", fsType)
 		}
 	}
+
 	return fsType, nil
 }
 
@@ -71,8 +75,10 @@ func (c *controller) CreateVolume(_ context.Context, req *csi.CreateVolumeReques
 	if err != nil {
 		return nil, err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	v, err := c.store.get(req.GetName())
 	if status.Code(err) == codes.NotFound {
 		v.FSType = fsType
@@ -84,6 +90,7 @@ func (c *controller) CreateVolume(_ context.Context, req *csi.CreateVolumeReques
 	if err != nil {
 		return nil, err
 	}
+
 	created := &csi.Volume{VolumeId: req.GetName(), CapacityBytes: v.Capacity, ContentSource: req.GetVolumeContentSource()}
 	if !v.shared() {
 		created.AccessibleTopology = req.GetAccessibilityRequirements().GetRequisite()
@@ -96,6 +103,7 @@ func (c *controller) create(v volume, sourceID string) error {
 	if err := errors.Join(os.RemoveAll(v.dir), os.MkdirAll(v.dir, 0o700)); err != nil {
 		return err
 	}
+
 	fill := v.format
 	if sourceID != "" {
 		source, err := c.store.get(sourceID)
@@ -104,6 +112,7 @@ func (c *controller) create(v volume, sourceID string) error {
 		}
 		fill = func() error { return v.cloneFrom(source) }
 	}
+
 	if err := fill(); err != nil {
 		return err
 	}

@@ -17,12 +17,14 @@ func TestController_ProtectsAttachedDisk(t *testing.T) {
 		&csi.CreateVolumeRequest{Name: "disk", Parameters: map[string]string{"shared": "true"}}); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := c.update("disk", func(v *volume) error {
 		v.FSType = ext4
 		return nil
 	}); err != nil { // a disk without mkfs
 		t.Fatal(err)
 	}
+
 	remove := func(id string) error {
 		_, err := c.DeleteVolume(t.Context(), &csi.DeleteVolumeRequest{VolumeId: id})
 		return err

@@ -22,6 +22,7 @@ func mountDisk(v volume, target string, options []string) error {
 		return err
 	}
 	defer device.Close()
+
 	if v.FSType == xfs {
 		options = append(options, "nouuid") // a clone has the UUID of its source
 	} else if err := growUnmountedExt4(device, v.Capacity); err != nil {
@@ -34,6 +35,7 @@ func mountDisk(v volume, target string, options []string) error {
 	if v.FSType != xfs {
 		return nil
 	}
+
 	if err := growMounted(v, target); err != nil {
 		return errors.Join(err, unmount(target))
 	}
@@ -48,20 +50,24 @@ func openLoop(path string) (*os.File, error) {
 		return nil, err
 	}
 	defer image.Close()
+
 	if err := unix.Flock(int(image.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return nil, fmt.Errorf("lock %s, which may still be mounted on another node: %w", path, err)
 	}
+
 	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer control.Close()
+
 	config := &unix.LoopConfig{Fd: uint32(image.Fd()), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR}}
 	for range 100 {
 		number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
 			return nil, fmt.Errorf("find a free loop device: %w", err)
 		}
+
 		device, err := os.OpenFile(fmt.Sprintf("/dev/loop%d", number), os.O_RDWR, 0)
 		if err != nil {
 			return nil, err
@@ -69,11 +75,13 @@ func openLoop(path string) (*os.File, error) {
 		if err = unix.IoctlLoopConfigure(int(device.Fd()), config); err == nil {
 			return device, nil
 		}
+
 		device.Close()
 		if !errors.Is(err, unix.EBUSY) { // EBUSY: another process took the device first
 			return nil, fmt.Errorf("configure %s: %w", device.Name(), err)
 		}
 	}
+
 	return nil, errors.New("find a free loop device: other processes took each one first")
 }
 
@@ -83,11 +91,13 @@ func growUnmountedExt4(device *os.File, capacity int64) error {
 	if _, err := device.ReadAt(superblock[:], 1024); err != nil {
 		return fmt.Errorf("read the superblock: %w", err)
 	}
+
 	blocks := int64(binary.LittleEndian.Uint32(superblock[4:]))
 	blockSize := int64(1024) << binary.LittleEndian.Uint32(superblock[24:])
 	if blocks >= capacity/blockSize {
 		return nil
 	}
+
 	const errorsCorrected = 1
 	var exit *exec.ExitError
 	if err := command("e2fsck", "-f", "-p", device.Name()); err != nil && !(errors.As(err, &exit) && exit.ExitCode() == errorsCorrected) {
@@ -102,10 +112,12 @@ func growMounted(v volume, path string) error {
 	if err := unix.Stat(path, &stat); err != nil || !isMountPoint(path) {
 		return status.Errorf(codes.NotFound, "no volume is mounted at %s", path)
 	}
+
 	link, err := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(stat.Dev), unix.Minor(stat.Dev)))
 	if err != nil {
 		return err
 	}
+
 	device := "/dev" + link[strings.LastIndex(link, "/"):]
 	if err := command("losetup", "--set-capacity", device); err != nil {
 		return err
@@ -113,6 +125,7 @@ func growMounted(v volume, path string) error {
 	if v.FSType == xfs {
 		return command("xfs_growfs", "-d", path)
 	}
+
 	err = command("resize2fs", device)
 	if capable, _ := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_SYS_RESOURCE, 0, 0, 0); err != nil && capable == 0 {
 		// With this code the kubelet tries again at the next mount.

@@ -61,6 +61,7 @@ func run(ctx context.Context, log *zap.Logger, args []string) error {
 		registration.RegisterRegistrationServer(server, registrar{log: log})
 		return serve(ctx, server, nodeSocket)
 	}
+
 	return errors.New("usage: csi-driver controller DIR SOCKET KUBECONFIG, or csi-driver node DIR NODE CLUSTER")
 }
 
@@ -71,6 +72,7 @@ func serve(ctx context.Context, server *grpc.Server, socket string) error {
 	if err := os.Remove(socket); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove stale socket: %w", err)
 	}
+
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "unix", socket)
 	if err != nil {
 		return err

@@ -46,16 +46,19 @@ func (*node) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesReques
 			Type: &csi.NodeServiceCapability_Rpc{Rpc: &csi.NodeServiceCapability_RPC{Type: t}},
 		})
 	}
+
 	return resp, nil
 }
 
 func (n *node) NodeStageVolume(_ context.Context, req *csi.NodeStageVolumeRequest) (*csi.NodeStageVolumeResponse, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	v, err := n.store.get(req.GetVolumeId())
 	if err != nil {
 		return nil, err
 	}
+
 	target := req.GetStagingTargetPath()
 	switch {
 	case !slices.Contains(v.Nodes, n.name):
@@ -66,6 +69,7 @@ func (n *node) NodeStageVolume(_ context.Context, req *csi.NodeStageVolumeReques
 	default:
 		err = mountDisk(v, target, req.GetVolumeCapability().GetMount().GetMountFlags())
 	}
+
 	return &csi.NodeStageVolumeResponse{}, err
 }
 
@@ -78,6 +82,7 @@ func (n *node) NodeUnstageVolume(_ context.Context, req *csi.NodeUnstageVolumeRe
 func (n *node) NodePublishVolume(_ context.Context, req *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	source := req.GetStagingTargetPath()
 	target := req.GetTargetPath()
 	if !isMountPoint(source) {
@@ -89,6 +94,7 @@ func (n *node) NodePublishVolume(_ context.Context, req *csi.NodePublishVolumeRe
 	if err := os.MkdirAll(target, 0o750); err != nil {
 		return nil, err
 	}
+
 	options := "bind"
 	if req.GetReadonly() {
 		options += ",ro"

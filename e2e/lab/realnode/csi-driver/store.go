@@ -60,6 +60,7 @@ func (s store) get(id string) (volume, error) {
 	if err != nil {
 		return volume{}, err
 	}
+
 	v := volume{dir: dir}
 	data, err := os.ReadFile(filepath.Join(dir, metadataFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -71,6 +72,7 @@ func (s store) get(id string) (volume, error) {
 	if err != nil {
 		return v, fmt.Errorf("read volume %s: %w", id, err)
 	}
+
 	return v, nil
 }
 
@@ -97,6 +99,7 @@ func (v volume) format() error {
 	if v.FSType == xfs {
 		return command("mkfs.xfs", "-q", v.data())
 	}
+
 	// No blocks are reserved for root, as in Kubernetes' mount-utils. Small volumes get the layout of large ones.
 	return command("mkfs.ext4", "-q", "-m0", "-T", "default", v.data())
 }
@@ -115,6 +118,7 @@ func (v volume) cloneFrom(source volume) error {
 	if source.FSType != v.FSType || source.Capacity > v.Capacity {
 		return status.Error(codes.InvalidArgument, "a clone needs the file system type of its source and at least its capacity")
 	}
+
 	before, err := os.Stat(source.data())
 	if err != nil {
 		return err
@@ -122,6 +126,7 @@ func (v volume) cloneFrom(source volume) error {
 	if err := command("cp", "--archive", "--sparse=always", source.data(), v.data()); err != nil {
 		return err
 	}
+
 	after, err := os.Stat(source.data())
 	if err != nil {
 		return err

@@ -26,10 +26,12 @@ func serveControl(requests chan<- request) error {
 	if err := os.Remove(nodespec.ControlSocket); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove old control socket: %w", err)
 	}
+
 	l, err := net.Listen("unix", nodespec.ControlSocket)
 	if err != nil {
 		return fmt.Errorf("open control socket: %w", err)
 	}
+
 	go func() {
 		for {
 			conn, err := l.Accept()
@@ -47,10 +49,12 @@ func handleControlConn(conn net.Conn, requests chan<- request) {
 	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		return
 	}
+
 	line, err := bufio.NewReader(conn).ReadString('\n')
 	if err != nil {
 		return
 	}
+
 	verb, name, _ := strings.Cut(strings.TrimSpace(line), " ")
 	if verb == nodespec.VerbDial {
 		dial(conn, name)
@@ -60,6 +64,7 @@ func handleControlConn(conn net.Conn, requests chan<- request) {
 		fmt.Fprintf(conn, "unknown verb %q\n", verb)
 		return
 	}
+
 	r := request{verb: verb, component: name, result: make(chan error, 1)}
 	requests <- r
 	if err := <-r.result; err != nil {

@@ -22,10 +22,12 @@ func dial(caller net.Conn, address string) {
 		return
 	}
 	defer upstream.Close()
+
 	fmt.Fprintln(caller, "ok")
 	if err := caller.SetDeadline(time.Time{}); err != nil {
 		return
 	}
+
 	var wg sync.WaitGroup
 	wg.Go(func() { copyAndCloseWrite(upstream, caller) })
 	copyAndCloseWrite(caller, upstream)

@@ -33,10 +33,12 @@ func run(args []string) error {
 	if len(args) != 2 {
 		return fmt.Errorf("usage: nodeinit launch|init SPEC")
 	}
+
 	spec, err := nodespec.Read(args[1])
 	if err != nil {
 		return err
 	}
+
 	switch args[0] {
 	case "launch":
 		return launch(spec, args[1])
@@ -55,15 +57,18 @@ func launch(spec nodespec.Spec, path string) error {
 			return fmt.Errorf("join cgroup: %w", err)
 		}
 	}
+
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find own executable: %w", err)
 	}
+
 	log, err := os.OpenFile(filepath.Join(spec.Dir, "log", "init.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return fmt.Errorf("open log: %w", err)
 	}
 	defer log.Close()
+
 	cmd := exec.Command(self, "init", path)
 	cmd.Dir = "/"
 	cmd.Env = append(os.Environ(), "PATH="+nodespec.BinInNode+":/usr/sbin:/usr/bin:/sbin:/bin")
@@ -74,6 +79,7 @@ func launch(spec nodespec.Spec, path string) error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", spec.Hostname, err)
 	}
+
 	fmt.Println(strconv.Itoa(cmd.Process.Pid))
 	if spec.Role == nodespec.Images {
 		return cmd.Wait()
@@ -96,6 +102,7 @@ func runInit(spec nodespec.Spec) error {
 		}
 		return holdNamespace()
 	}
+
 	if err := unix.Sethostname([]byte(spec.Hostname)); err != nil {
 		return fmt.Errorf("set host name: %w", err)
 	}
@@ -108,6 +115,7 @@ func runInit(spec nodespec.Spec) error {
 	if err := shadowSysctls(spec.ShadowedSysctls); err != nil {
 		return err
 	}
+
 	if err := loopbackUp(); err != nil {
 		return err
 	}
@@ -142,6 +150,7 @@ func shadowSysctls(values map[string]string) error {
 		if _, err := os.Stat(target); err != nil {
 			continue // this kernel does not have the sysctl
 		}
+
 		localFile := filepath.Join("/run/sysctl", name)
 		if err := os.MkdirAll(filepath.Dir(localFile), 0o755); err != nil {
 			return fmt.Errorf("shadow sysctl: %w", err)
@@ -153,6 +162,7 @@ func shadowSysctls(values map[string]string) error {
 			return fmt.Errorf("shadow sysctl %s: %w", name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -162,10 +172,12 @@ func loopbackUp() error {
 		return fmt.Errorf("bring lo up: %w", err)
 	}
 	defer unix.Close(fd)
+
 	ifr, err := unix.NewIfreq("lo")
 	if err != nil {
 		return fmt.Errorf("bring lo up: %w", err)
 	}
+
 	ifr.SetUint16(unix.IFF_UP | unix.IFF_RUNNING)
 	if err := unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, ifr); err != nil {
 		return fmt.Errorf("bring lo up: %w", err)

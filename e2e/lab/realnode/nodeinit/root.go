@@ -41,10 +41,12 @@ func enterRoot(spec nodespec.Spec) error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("detach mounts: %w", err)
 	}
+
 	root := filepath.Join(spec.Dir, "root")
 	if err := mount("tmpfs", root, "tmpfs", unix.MS_NOSUID, "mode=755"); err != nil {
 		return err
 	}
+
 	steps := []func(nodespec.Spec, string) error{mountHostDirs, populateEtc, mountKernel, mountCgroups, mountPersistentDirs, bindMounts}
 	for _, step := range steps {
 		if err := step(spec, root); err != nil {
@@ -84,6 +86,7 @@ func mountHostDirs(_ nodespec.Spec, root string) error {
 			}
 			continue
 		}
+
 		if err := mount(host, target, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 			return err
 		}
@@ -91,6 +94,7 @@ func mountHostDirs(_ nodespec.Spec, root string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -99,6 +103,7 @@ func populateEtc(spec nodespec.Spec, root string) error {
 	if err := os.MkdirAll(etc, 0o755); err != nil {
 		return fmt.Errorf("make /etc: %w", err)
 	}
+
 	for _, name := range hostEtcFiles() {
 		data, err := os.ReadFile(filepath.Join("/etc", name))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -111,6 +116,7 @@ func populateEtc(spec nodespec.Spec, root string) error {
 			return fmt.Errorf("fill /etc: %w", err)
 		}
 	}
+
 	for name, content := range spec.Etc {
 		if err := os.WriteFile(filepath.Join(etc, name), []byte(content), 0o644); err != nil {
 			return fmt.Errorf("fill /etc: %w", err)
@@ -132,16 +138,19 @@ func mountKernel(_ nodespec.Spec, root string) error {
 	if err := mount("tmpfs", filepath.Join(root, "dev/shm"), "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=1777"); err != nil {
 		return err
 	}
+
 	for _, dir := range []string{"run", "tmp", "var/tmp", "root", "home", "mnt", "srv", "opt"} {
 		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
 			return fmt.Errorf("create directory: %w", err)
 		}
 	}
+
 	for _, dir := range []string{"tmp", "var/tmp"} {
 		if err := os.Chmod(filepath.Join(root, dir), 0o777|fs.ModeSticky); err != nil {
 			return fmt.Errorf("make directory world-writable: %w", err)
 		}
 	}
+
 	if err := os.Symlink("/run", filepath.Join(root, "var/run")); err != nil {
 		return fmt.Errorf("link /var/run: %w", err)
 	}
@@ -158,6 +167,7 @@ func mountCgroups(spec nodespec.Spec, root string) error {
 	if err := mount("tmpfs", filepath.Join(root, "sys/fs/cgroup"), "tmpfs", flags, "mode=755"); err != nil {
 		return err
 	}
+
 	for _, cg := range spec.Cgroups {
 		target := filepath.Join(root, cg.Mount)
 		if cg.Options == "" {
@@ -166,9 +176,11 @@ func mountCgroups(spec nodespec.Spec, root string) error {
 			}
 			continue
 		}
+
 		if err := mount("cgroup", target, "cgroup", flags, cg.Options); err != nil {
 			return err
 		}
+
 		for _, controller := range strings.Split(cg.Options, ",") {
 			link := filepath.Join(root, "sys/fs/cgroup", controller)
 			if strings.Contains(controller, "=") || link == target {
@@ -179,6 +191,7 @@ func mountCgroups(spec nodespec.Spec, root string) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -188,6 +201,7 @@ func mountUnified(target string) error {
 	if err := mount("cgroup2", target, "cgroup2", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		return err
 	}
+
 	initCgroup := filepath.Join(target, "init")
 	if err := os.Mkdir(initCgroup, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("create cgroup: %w", err)
@@ -195,10 +209,12 @@ func mountUnified(target string) error {
 	if err := os.WriteFile(filepath.Join(initCgroup, "cgroup.procs"), []byte("0"), 0); err != nil {
 		return fmt.Errorf("move into cgroup: %w", err)
 	}
+
 	controllers, err := os.ReadFile(filepath.Join(target, "cgroup.controllers"))
 	if err != nil {
 		return fmt.Errorf("list cgroup controllers: %w", err)
 	}
+
 	for _, controller := range strings.Fields(string(controllers)) {
 		// The write fails until the launcher, which is in the same cgroup, has exited.
 		err := retry(func() error {
@@ -208,6 +224,7 @@ func mountUnified(target string) error {
 			return fmt.Errorf("enable cgroup controller %s: %w", controller, err)
 		}
 	}
+
 	return nil
 }
 
@@ -249,9 +266,11 @@ func pivotRoot(root string) error {
 	if err := unix.Unmount("/.old", unix.MNT_DETACH); err != nil {
 		return fmt.Errorf("unmount the old root: %w", err)
 	}
+
 	if err := os.Remove("/.old"); err != nil {
 		return fmt.Errorf("unmount the old root: %w", err)
 	}
+
 	// The kubelet's mount propagation to and from containers requires a shared root mount.
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""); err != nil {
 		return fmt.Errorf("share mounts: %w", err)

@@ -60,6 +60,7 @@ func (s *supervisor) run() error {
 	if err := serveControl(s.requests); err != nil {
 		return err
 	}
+
 	phases := readPhases(os.Stdin)
 	lastPhase := ""
 	for {
@@ -80,6 +81,7 @@ func (s *supervisor) run() error {
 				phases = nil
 				continue
 			}
+
 			lastPhase = phase
 			if err := s.enterPhase(phase); err != nil {
 				return err
@@ -99,6 +101,7 @@ func (s *supervisor) enterPhase(phase string) error {
 			return err
 		}
 	}
+
 	return s.startAfter(phase)
 }
 
@@ -121,11 +124,13 @@ func (s *supervisor) start(c *component) error {
 		return fmt.Errorf("open log of %s: %w", c.Name, err)
 	}
 	defer log.Close()
+
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		return fmt.Errorf("open input of %s: %w", c.Name, err)
 	}
 	defer null.Close()
+
 	var pid int
 	fork := func() (err error) {
 		pid, err = syscall.ForkExec(c.Args[0], c.Args, &syscall.ProcAttr{
@@ -136,6 +141,7 @@ func (s *supervisor) start(c *component) error {
 		})
 		return err
 	}
+
 	if c.StartsPods { // pods would inherit the timer slack, though not the environment
 		err = fork()
 	} else {
@@ -144,6 +150,7 @@ func (s *supervisor) start(c *component) error {
 	if err != nil {
 		return fmt.Errorf("start %s: %w", c.Name, err)
 	}
+
 	c.pid = pid
 	c.keepRunning = true
 	return nil
@@ -183,6 +190,7 @@ func (s *supervisor) handle(r request) error {
 		if c.Name != r.component {
 			continue
 		}
+
 		c.keepRunning = false
 		if err := s.kill(c); err != nil {
 			return err
@@ -192,6 +200,7 @@ func (s *supervisor) handle(r request) error {
 		}
 		return nil
 	}
+
 	return fmt.Errorf("no component %q on this node", r.component)
 }
 
@@ -203,6 +212,7 @@ func (s *supervisor) kill(c *component) error {
 	if err := syscall.Kill(c.pid, syscall.SIGKILL); err != nil {
 		return fmt.Errorf("kill %s: %w", c.Name, err)
 	}
+
 	var status syscall.WaitStatus
 	for {
 		_, err := syscall.Wait4(c.pid, &status, 0, nil)
@@ -210,6 +220,7 @@ func (s *supervisor) kill(c *component) error {
 			break
 		}
 	}
+
 	c.pid = 0
 	return nil
 }
@@ -229,12 +240,14 @@ func (s *supervisor) runCommands() error {
 	if err := waitForSocket(s.spec.Await); err != nil {
 		return err
 	}
+
 	for _, args := range s.spec.Run {
 		out, err := exec.Command(args[0], args[1:]...).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("run %v: %w: %s", args, err, out)
 		}
 	}
+
 	for _, c := range s.components {
 		if err := syscall.Kill(c.pid, syscall.SIGTERM); err != nil {
 			return fmt.Errorf("stop %s: %w", c.Name, err)
@@ -244,6 +257,7 @@ func (s *supervisor) runCommands() error {
 			return fmt.Errorf("wait for %s: %w", c.Name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -259,6 +273,7 @@ func waitForSocket(socket string) error {
 	if err != nil {
 		return fmt.Errorf("wait for %s: %w", socket, err)
 	}
+
 	return nil
 }
 

@@ -27,10 +27,12 @@ func run(args []string) error {
 			return err
 		}
 	}
+
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find own executable: %w", err)
 	}
+
 	runcPath := filepath.Join(filepath.Dir(self), "runc.real")
 	if err := syscall.Exec(runcPath, args, os.Environ()); err != nil {
 		return fmt.Errorf("run %s: %w", runcPath, err)
@@ -53,6 +55,7 @@ func removeSeccompProfile(file string) error {
 	if err != nil {
 		return fmt.Errorf("read container configuration: %w", err)
 	}
+
 	data, err = deleteNestedKey(data, "linux", "seccomp")
 	if err != nil {
 		return fmt.Errorf("change %s: %w", file, err)
@@ -75,11 +78,13 @@ func deleteNestedKey(data []byte, object, key string) ([]byte, error) {
 	if err := json.Unmarshal(outer[object], &inner); err != nil {
 		return nil, err
 	}
+
 	delete(inner, key)
 	changed, err := json.Marshal(inner)
 	if err != nil {
 		return nil, err
 	}
+
 	outer[object] = changed
 	return json.Marshal(outer)
 }

@@ -10,6 +10,7 @@ func TestDeleteNestedKey(t *testing.T) {
 		{"no linux", `{"process":{}}`, `{"process":{}}`},
 		{"null", `{"linux":null}`, `{"linux":null}`},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := deleteNestedKey([]byte(tt.in), "linux", "seccomp")

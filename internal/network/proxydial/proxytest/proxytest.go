@@ -18,17 +18,20 @@ func Handler(target func(*http.Request) string) http.HandlerFunc {
 			w.WriteHeader(http.StatusForbidden)
 			return
 		}
+
 		upstream, err := net.Dial("tcp", address)
 		if err != nil {
 			w.WriteHeader(http.StatusBadGateway)
 			return
 		}
 		defer upstream.Close()
+
 		client, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
 			return
 		}
 		defer client.Close()
+
 		_, _ = io.WriteString(client, "HTTP/1.1 200 Connection established\r\n\r\n")
 		go func() {
 			_, _ = io.Copy(upstream, client)

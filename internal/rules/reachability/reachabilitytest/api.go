@@ -51,6 +51,7 @@ func (a *API) RoundTrip(r *http.Request) (*http.Response, error) {
 	default:
 		err = json.NewEncoder(w).Encode(body)
 	}
+
 	return w.Result(), err
 }
 
@@ -61,11 +62,13 @@ func (a *API) get(r *http.Request) (map[string]any, error) {
 		if err := yaml.Unmarshal([]byte(text), &o.Object); err != nil {
 			return nil, err
 		}
+
 		plural, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind())
 		api := "/apis/" + o.GetAPIVersion()
 		if plural.Group == "" {
 			api = "/api/v1"
 		}
+
 		switch r.URL.Path {
 		case api:
 			resources = append(resources, map[string]string{"name": plural.Resource})
@@ -75,13 +78,16 @@ func (a *API) get(r *http.Request) (map[string]any, error) {
 			return o.Object, nil
 		}
 	}
+
 	if len(resources) > 0 {
 		return map[string]any{"resources": resources}, nil
 	}
+
 	i, _ := strconv.Atoi(r.URL.Query().Get("continue"))
 	if i >= len(items) {
 		return nil, nil
 	}
+
 	page := map[string]any{"items": items[i : i+1]}
 	if i+1 < len(items) {
 		page["metadata"] = map[string]string{"continue": strconv.Itoa(i + 1)}

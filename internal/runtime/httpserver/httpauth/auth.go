@@ -65,6 +65,7 @@ func NewDelegatedAuth(client kubernetes.Interface, clientCA dynamiccertificates.
 	if err != nil {
 		return DelegatedAuth{}, fmt.Errorf("create authenticator: %w", err)
 	}
+
 	authz, err := authorizerfactory.DelegatingAuthorizerConfig{
 		SubjectAccessReviewClient: client.AuthorizationV1(),
 		AllowCacheTTL:             allowedTTL,
@@ -98,6 +99,7 @@ func (f *AuthFilter) Protect(next http.Handler) http.Handler {
 	if f == nil {
 		return next
 	}
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if client, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !client.Addr().Unmap().IsLoopback() {
 			if status, message := f.check(r); message != "" {
@@ -118,11 +120,13 @@ func (f *AuthFilter) check(r *http.Request) (status int, message string) {
 	if !httpserver.IsTLS(r) { // reject tokens sent in clear text, so that clients stop sending them
 		return http.StatusUnauthorized, "Unauthorized: use HTTPS and a bearer token"
 	}
+
 	response, ok, err := f.Auth.AuthenticateRequest(f.withToken(r))
 	if err != nil || !ok {
 		f.Log.Debug("authentication failed", zap.String("path", r.URL.Path), zap.Error(err))
 		return http.StatusUnauthorized, "Unauthorized: send a valid bearer token"
 	}
+
 	name := response.User.GetName()
 	decision, _, err := f.Auth.Authorize(r.Context(), authorizer.AttributesRecord{User: response.User, Verb: "get", Path: r.URL.Path})
 	switch {

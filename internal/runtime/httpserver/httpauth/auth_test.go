@@ -42,6 +42,7 @@ func (v *fakeReviewServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(&review)
 		return
 	}
+
 	v.tokenReviews.Add(1)
 	var review authenticationv1.TokenReview
 	_ = json.NewDecoder(r.Body).Decode(&review)
@@ -58,10 +59,12 @@ func (v *fakeReviewServer) delegatedAuth(t *testing.T) DelegatedAuth {
 	t.Helper()
 	api := httptest.NewServer(v)
 	t.Cleanup(api.Close)
+
 	client, err := NewReviewClient(&rest.Config{Host: api.URL, QPS: -1})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	reviews, err := NewDelegatedAuth(client, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -82,6 +85,7 @@ func run(t *testing.T, c httpserver.Config) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- httpserver.Run(t.Context(), listener, c) }()
 	t.Cleanup(func() {
@@ -97,6 +101,7 @@ func get(t *testing.T, url string, header http.Header) (int, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	request.Header = header
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
 	response, err := client.Do(request)
@@ -104,6 +109,7 @@ func get(t *testing.T, url string, header http.Header) (int, string) {
 		t.Fatal(err)
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
@@ -145,6 +151,7 @@ func TestAuthFilter(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			filter := &AuthFilter{Auth: api.delegatedAuth(t), Header: header, Audience: audience, Log: zap.NewNop()}
 			ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 			addr := run(t, httpserver.Config{TLS: config, AllowPlainHTTP: true, Limits: httpserver.SmallLimits(), Log: zap.NewNop(),
@@ -154,6 +161,7 @@ func TestAuthFilter(t *testing.T) {
 					t.Errorf("%d %q, want %d", status, text, row.want)
 				}
 			}
+
 			if api.tokenReviews.Load() > 1 {
 				t.Errorf("%d TokenReviews for one token, want at most 1", api.tokenReviews.Load())
 			}
@@ -178,6 +186,7 @@ func TestReviewClient_IsRateLimited(t *testing.T) {
 			t.Errorf("token %d was accepted", i)
 		}
 	}
+
 	took := time.Since(start)
 	least := (more - 1) * time.Second / reviewQPS
 	if took < least || api.tokenReviews.Load() != burst+more {

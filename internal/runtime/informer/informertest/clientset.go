@@ -34,6 +34,7 @@ func deleteSecretCollections(server *fake.Clientset) {
 		if err != nil {
 			return true, nil, err
 		}
+
 		for _, s := range list.(*corev1.SecretList).Items {
 			if a.(clienttesting.DeleteCollectionAction).GetListRestrictions().Labels.Matches(labels.Set(s.Labels)) {
 				err = errors.Join(err, server.Tracker().Delete(a.GetResource(), s.Namespace, s.Name))
@@ -51,11 +52,13 @@ func fixWatches(client *clienttesting.Fake, tracker clienttesting.ObjectTracker)
 		}
 		return false, nil, nil
 	})
+
 	client.PrependWatchReactor("*", func(a clienttesting.Action) (bool, watch.Interface, error) {
 		var options metav1.ListOptions
 		if w, ok := a.(clienttesting.WatchActionImpl); ok {
 			options = w.ListOptions
 		}
+
 		w, err := tracker.Watch(a.GetResource(), a.GetNamespace(), options)
 		if err != nil {
 			return true, nil, err
@@ -65,6 +68,7 @@ func fixWatches(client *clienttesting.Fake, tracker clienttesting.ObjectTracker)
 				fakeWatch.Delete(o)
 			}
 		}
+
 		return true, FilterWatch(w, func(e watch.Event) (watch.Event, bool) {
 			e.Object = e.Object.DeepCopyObject()
 			return e, true
@@ -97,6 +101,7 @@ func (d *deletions) record(resource schema.GroupVersionResource, name types.Name
 func (d *deletions) list(resource schema.GroupVersionResource, namespace string) []runtime.Object {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	var out []runtime.Object
 	for name, o := range d.objects[resource] {
 		if namespace != metav1.NamespaceAll && namespace != name.Namespace {
@@ -106,5 +111,6 @@ func (d *deletions) list(resource schema.GroupVersionResource, namespace string)
 			out = append(out, o)
 		}
 	}
+
 	return out
 }

@@ -47,15 +47,18 @@ func (v *versioner) update(a clienttesting.Action) (bool, runtime.Object, error)
 	if !ok {
 		return false, nil, nil
 	}
+
 	o, err := v.write(action.GetResource(), action.GetObject(), func(updated runtime.Object, setVersion func()) error {
 		read, err := meta.Accessor(action.GetObject())
 		if err != nil {
 			return err
 		}
+
 		before, err := v.tracker.Get(action.GetResource(), action.GetNamespace(), read.GetName())
 		if err != nil {
 			return err
 		}
+
 		have, err := meta.Accessor(before)
 		if err != nil {
 			return err
@@ -63,6 +66,7 @@ func (v *versioner) update(a clienttesting.Action) (bool, runtime.Object, error)
 		if rv := read.GetResourceVersion(); rv != "" && rv != have.GetResourceVersion() {
 			return apierrors.NewConflict(action.GetResource().GroupResource(), read.GetName(), errors.New("the object has been modified"))
 		}
+
 		preserveFields(updated, before, action.GetSubresource() == "status")
 		setVersion()
 		return v.tracker.Update(action.GetResource(), updated, action.GetNamespace(), action.UpdateOptions)
@@ -75,6 +79,7 @@ func (v *versioner) write(resource schema.GroupVersionResource, o runtime.Object
 	store func(updated runtime.Object, setVersion func()) error) (runtime.Object, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	version := max(v.last[resource], 1) + 1 // the tracker starts at 2
 	updated := o.DeepCopyObject()
 	accessor, err := meta.Accessor(updated)
@@ -84,6 +89,7 @@ func (v *versioner) write(resource schema.GroupVersionResource, o runtime.Object
 	if err := store(updated, func() { accessor.SetResourceVersion(strconv.Itoa(version)) }); err != nil {
 		return nil, err
 	}
+
 	v.last[resource] = version
 	return updated.DeepCopyObject(), nil
 }

@@ -41,36 +41,44 @@ func run(ctx context.Context, kubeconfig, config, device string) error {
 	if err := os.Setenv("NODE_NAME", node); err != nil { // the manager reads it there
 		return err
 	}
+
 	manager, err := kube.NewSubnetManager(ctx, "", kubeconfig, "flannel.alpha.coreos.com", config, true)
 	if err != nil {
 		return fmt.Errorf("read the nodes: %w", err)
 	}
+
 	want, err := manager.GetNetworkConfig(ctx)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", config, err)
 	}
+
 	family, err := ipmatch.GetIPFamily(want.EnableIPv4, want.EnableIPv6)
 	if err != nil {
 		return err
 	}
+
 	way, err := ipmatch.LookupExtIface(device, "", "", family, ipmatch.PublicIPOpts{})
 	if err != nil {
 		return fmt.Errorf("find device %s: %w", device, err)
 	}
+
 	vxlan, err := backend.NewManager(ctx, manager, way).GetBackend(want.BackendType)
 	if err != nil {
 		return err
 	}
+
 	var tasks sync.WaitGroup
 	network, err := vxlan.RegisterNetwork(ctx, &tasks, want)
 	if err != nil {
 		return fmt.Errorf("join the network: %w", err)
 	}
+
 	// What the flag --ip-masq of Flannel's own program does.
 	var rules nftables.NFTablesManager
 	if err := rules.Init(ctx); err != nil {
 		return err
 	}
+
 	err = rules.SetupAndEnsureMasqRules(ctx, want.Network, ip.IP4Net{}, ip.IP4Net{}, want.IPv6Network, ip.IP6Net{}, ip.IP6Net{}, network.Lease(), 0, false)
 	if err != nil {
 		return err
@@ -78,6 +86,7 @@ func run(ctx context.Context, kubeconfig, config, device string) error {
 	if err := manager.CompleteLease(ctx, network.Lease(), &tasks); err != nil {
 		return fmt.Errorf("say that the node has a network: %w", err)
 	}
+
 	network.Run(ctx) // until ctx ends
 	tasks.Wait()
 	return nil

@@ -64,20 +64,24 @@ func run(ctx context.Context, kubeconfig, pods string) error {
 	if err != nil {
 		return fmt.Errorf("find the node's name: %w", err)
 	}
+
 	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
 		return err
 	}
+
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return err
 	}
+
 	caches := informers.NewSharedInformerFactory(client, 0)
 	controller, err := networkpolicy.NewController(client, quietPolicies{caches.Networking().V1().NetworkPolicies()}, caches.Core().V1().Namespaces(),
 		quietPods{caches.Core().V1().Pods()}, nil, nil, nil, nil, networkpolicy.Config{QueueID: queue, NodeName: node})
 	if err != nil {
 		return err
 	}
+
 	caches.Start(ctx.Done())
 	caches.WaitForCacheSync(ctx.Done())
 	if err := divert(ctx, pods); err != nil {
@@ -115,10 +119,12 @@ func divert(ctx context.Context, pods string) error {
 	if out, err := load.CombinedOutput(); err != nil {
 		return fmt.Errorf("load rules: %w: %s", err, out)
 	}
+
 	conn, err := nftables.New()
 	if err != nil {
 		return err
 	}
+
 	info := make(xt.Unknown, 8) // the target's revision 0 has the queue's number and nothing else, and the kernel wants 8 bytes of it
 	binary.NativeEndian.PutUint16(info, queue)
 	table := &nftables.Table{Name: "policies", Family: nftables.TableFamilyIPv4}

@@ -71,6 +71,7 @@ func run(args []string) error {
 	if len(args) == 0 {
 		return fmt.Errorf("specify a command: serve, sleep, ignore-term, exit, crash, log, cat, env, get, resolve, see, true, copy, sum, bytes, fill, say, tty, busy, touch, rm, echo, records, postgres, ps or load")
 	}
+
 	rest := args[1:]
 	switch args[0] {
 	case "serve":
@@ -108,6 +109,7 @@ func run(args []string) error {
 	case "postgres":
 		return runPostgres(argOrDefault(rest, 0, "/data/postgres"))
 	}
+
 	if known, err := runStreamCommand(args[0], rest); known {
 		return err
 	}
@@ -129,14 +131,17 @@ func serve(addr string) error {
 		code, _ := strconv.Atoi(r.URL.Query().Get("code"))
 		os.Exit(code)
 	})
+
 	server := &http.Server{Addr: addr, Handler: mux, ReadHeaderTimeout: 10 * time.Second}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	fmt.Printf("serving on %s\n", addr)
 	if err := server.ListenAndServe(); err != http.ErrServerClosed {
 		return err
 	}
+
 	fmt.Println("told to end")
 	return nil
 }
@@ -146,12 +151,15 @@ func loadURL(args []string) error {
 	if err != nil {
 		return fmt.Errorf("requests per second: %w", err)
 	}
+
 	timeout, err := time.ParseDuration(argOrDefault(args, 2, "2s"))
 	if err != nil {
 		return fmt.Errorf("request timeout: %w", err)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+
 	return load.Run(ctx, load.Options{URL: argOrDefault(args, 0, ""), ControlURL: argOrDefault(args, 3, ""), Rate: rate, Timeout: timeout},
 		os.Stdout)
 }
@@ -165,6 +173,7 @@ func describePod(r *http.Request) string {
 			fmt.Fprintf(&b, "%s: %s\n", strings.ToLower(name), v)
 		}
 	}
+
 	fmt.Fprintf(&b, "hostname: %s\naddresses: %s\nclient: %s\n", host, strings.Join(addresses(), " "), r.RemoteAddr)
 	for _, name := range r.URL.Query()["env"] {
 		fmt.Fprintf(&b, "env %s: %s\n", name, os.Getenv(name))
@@ -177,6 +186,7 @@ func addresses() []string {
 	if err != nil {
 		return nil
 	}
+
 	var out []string
 	for _, a := range all {
 		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
@@ -189,6 +199,7 @@ func addresses() []string {
 func sleep(duration string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+
 	if duration != "" {
 		d, err := time.ParseDuration(duration)
 		if err != nil {
@@ -198,6 +209,7 @@ func sleep(duration string) error {
 		ctx, cancel = context.WithTimeout(ctx, d)
 		defer cancel()
 	}
+
 	<-ctx.Done()
 	return nil
 }
@@ -216,10 +228,12 @@ func logLines(count, interval string) error {
 	if err != nil {
 		return fmt.Errorf("number of lines: %w", err)
 	}
+
 	delay, err := time.ParseDuration(interval)
 	if err != nil {
 		return fmt.Errorf("time between lines: %w", err)
 	}
+
 	for i := 1; i <= n; i++ {
 		fmt.Println("line", i)
 		<-time.After(delay)
@@ -255,17 +269,20 @@ func get(url string) error {
 	if err != nil {
 		return err
 	}
+
 	client := http.Client{Timeout: 5 * time.Second}
 	if strings.HasPrefix(request.URL.Hostname(), "kubernetes.default") {
 		if err := useServiceAccount(&client, request); err != nil {
 			return err
 		}
 	}
+
 	resp, err := client.Do(request)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	_, _ = io.Copy(os.Stdout, resp.Body)
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s answered %s", url, resp.Status)
@@ -279,10 +296,12 @@ func useServiceAccount(client *http.Client, request *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	ca, err := os.ReadFile(dir + "ca.crt")
 	if err != nil {
 		return err
 	}
+
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(ca)
 	client.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}}

@@ -18,6 +18,7 @@ func TestTar_RoundTrip(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(from, "a/b/c"), want, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	var archive bytes.Buffer
 	if err := pack(&archive, []string{from}); err != nil {
 		t.Fatal(err)
@@ -25,6 +26,7 @@ func TestTar_RoundTrip(t *testing.T) {
 	if err := unpack(&archive, to); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := os.ReadFile(filepath.Join(to, from, "a/b/c"))
 	if err != nil || !bytes.Equal(got, want) {
 		t.Errorf("%v, %v", got, err)

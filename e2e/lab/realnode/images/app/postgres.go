@@ -18,10 +18,13 @@ func runPostgres(dir string) error {
 	if err := preparePostgres(dir); err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+
 	server := command(ctx, "postgres", "-D", dir, "--listen_addresses=*", "--unix_socket_directories=/tmp",
 		"--shared_buffers=16MB", "--min_wal_size=8MB", "--max_wal_size=32MB", "--jit=off")
+
 	// After SIGTERM, the server would wait for its clients to leave.
 	server.Cancel = func() error { return server.Process.Signal(syscall.SIGINT) }
 	if err := server.Run(); !errors.Is(err, context.Canceled) {
@@ -40,10 +43,12 @@ func preparePostgres(dir string) error {
 		}
 		return os.WriteFile(filepath.Join(dir, "pg_hba.conf"), []byte("local all all trust\nhost all all all trust\n"), 0o600)
 	}
+
 	// It fails after a crash, which the server recovers from.
 	if err := command(ctx, "pg_checksums", "--check", "-D", dir).Run(); err != nil {
 		fmt.Println("pg_checksums:", err)
 	}
+
 	// For fsGroup, the kubelet makes the directory writable by the group, which the server refuses.
 	return os.Chmod(dir, 0o700)
 }

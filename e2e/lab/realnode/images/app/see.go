@@ -38,6 +38,7 @@ func see(steps []string) error {
 		if step == "--" {
 			break
 		}
+
 		verb, argument, _ := strings.Cut(step, ":")
 		if err := w.runAction(verb, argument); err != nil {
 			return fmt.Errorf("%s: %w", step, errors.Join(err, w.flush()))
@@ -46,6 +47,7 @@ func see(steps []string) error {
 			fmt.Fprintf(&w.text, "%s %q\n", step, result)
 		}
 	}
+
 	return w.flush()
 }
 
@@ -57,6 +59,7 @@ func (w *recorder) flush() error {
 	if _, err := os.Stat(w.path); err == nil {
 		return os.WriteFile(w.path, []byte(w.text.String()), 0o644) // a mount point cannot be replaced by a rename
 	}
+
 	// Create the file atomically: other containers read it as soon as it exists.
 	if err := os.WriteFile(w.path+".new", []byte(w.text.String()), 0o644); err != nil {
 		return err
@@ -90,6 +93,7 @@ func (w *recorder) runAction(verb, argument string) error {
 		if _, err := os.Stat(path); err == nil {
 			return nil
 		}
+
 		n, err := strconv.Atoi(code)
 		if err != nil {
 			return err
@@ -123,6 +127,7 @@ func (w *recorder) runAction(verb, argument string) error {
 		}
 		return syscall.Kill(os.Getpid(), syscall.SIGKILL)
 	}
+
 	return nil
 }
 
@@ -204,6 +209,7 @@ func observe(verb, argument string) (string, bool) {
 		data, err := io.ReadAll(os.Stdin)
 		return valueOrError(string(data), err), true
 	}
+
 	return "", false
 }
 
@@ -233,6 +239,7 @@ func describeFile(path string) string {
 	if err != nil {
 		return valueOrError("", err)
 	}
+
 	owner := ""
 	if s, ok := info.Sys().(*syscall.Stat_t); ok {
 		owner = fmt.Sprintf("%d:%d", s.Uid, s.Gid)
@@ -240,6 +247,7 @@ func describeFile(path string) string {
 	if info.IsDir() {
 		return fmt.Sprint(info.Mode(), " ", owner)
 	}
+
 	data, err := os.ReadFile(path)
 	return fmt.Sprint(info.Mode(), " ", owner, " ", valueOrError(string(data), err))
 }
@@ -251,12 +259,14 @@ func describeTree(dir string) string {
 		if err != nil {
 			return err
 		}
+
 		if strings.HasPrefix(e.Name(), "..") {
 			if e.IsDir() {
 				return fs.SkipDir
 			}
 			return nil
 		}
+
 		name, _ := filepath.Rel(dir, path)
 		lines = append(lines, name+" "+describeFile(path))
 		return nil
@@ -287,6 +297,7 @@ func describeMount(path string) string {
 		if len(left) < 6 || len(right) < 3 || left[4] != path {
 			continue
 		}
+
 		size := ""
 		for _, option := range strings.Split(right[2], ",") {
 			if strings.HasPrefix(option, "size=") {
@@ -295,6 +306,7 @@ func describeMount(path string) string {
 		}
 		return right[0] + " " + left[5] + size
 	}
+
 	return valueOrError("not mounted", err)
 }
 

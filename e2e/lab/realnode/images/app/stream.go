@@ -49,6 +49,7 @@ func runStreamCommand(name string, args []string) (known bool, err error) {
 	default:
 		return false, nil
 	}
+
 	return true, err
 }
 
@@ -63,6 +64,7 @@ func sum(files []string) error {
 		defer f.Close()
 		in = f
 	}
+
 	h := sha256.New()
 	n, err := io.Copy(h, in)
 	fmt.Println(n, hex.EncodeToString(h.Sum(nil)))
@@ -76,10 +78,12 @@ func writeRandomBytes(count string, waitForEOF bool) error {
 	if err != nil {
 		return fmt.Errorf("number of bytes: %w", err)
 	}
+
 	h := sha256.New()
 	if _, err := io.CopyN(io.MultiWriter(os.Stdout, h), rand.NewChaCha8([32]byte{1}), n); err != nil {
 		return err
 	}
+
 	fmt.Fprintln(os.Stderr, n, hex.EncodeToString(h.Sum(nil)))
 	if waitForEOF {
 		_, err = io.Copy(io.Discard, os.Stdin)
@@ -117,6 +121,7 @@ func tty() error {
 	if !term.IsTerminal(int(os.Stdin.Fd())) {
 		return errors.New("not a terminal")
 	}
+
 	resized := make(chan os.Signal, 8)
 	lines := make(chan string)
 	signal.Notify(resized, syscall.SIGWINCH)
@@ -126,6 +131,7 @@ func tty() error {
 		}
 		close(lines)
 	}()
+
 	last := ""
 	for {
 		width, height, err := term.GetSize(int(os.Stdin.Fd()))
@@ -136,6 +142,7 @@ func tty() error {
 			fmt.Println("size", size)
 			last = size
 		}
+
 		select {
 		case <-resized:
 		case line, ok := <-lines:
@@ -153,6 +160,7 @@ func busy(file string) error {
 	signal.Notify(sigterm, syscall.SIGTERM)
 	idle := time.NewTicker(100 * time.Millisecond)
 	defer idle.Stop()
+
 	for {
 		if _, err := os.Stat(file); err == nil {
 			for h := range 10000 {
@@ -165,6 +173,7 @@ func busy(file string) error {
 				continue
 			}
 		}
+
 		select {
 		case <-sigterm:
 			return nil
@@ -179,6 +188,7 @@ func echo(addr string) error {
 	if err != nil {
 		return err
 	}
+
 	fmt.Println("echo on", addr)
 	for {
 		conn, err := l.Accept()

@@ -38,6 +38,7 @@ func tarCommand(args []string) error {
 			names = append(names, args[i])
 		}
 	}
+
 	switch {
 	case strings.Contains(flags, "x"):
 		return unpack(os.Stdin, dir)
@@ -57,6 +58,7 @@ func unpack(from io.Reader, dir string) error {
 		if err != nil {
 			return err
 		}
+
 		path := filepath.Join(dir, filepath.Clean("/"+h.Name))
 		if h.Typeflag == tar.TypeDir {
 			err = os.MkdirAll(path, 0o755)
@@ -91,6 +93,7 @@ func pack(to io.Writer, names []string) error {
 			return err
 		}
 	}
+
 	return w.Close()
 }
 
@@ -99,19 +102,23 @@ func packOne(w *tar.Writer, path string, e fs.DirEntry) error {
 	if err != nil {
 		return err
 	}
+
 	h, err := tar.FileInfoHeader(info, "")
 	if err != nil {
 		return err
 	}
+
 	h.Name = strings.TrimPrefix(path, "/")
 	if err := w.WriteHeader(h); err != nil || !info.Mode().IsRegular() {
 		return err
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	_, err = io.Copy(w, f)
 	return err
 }
