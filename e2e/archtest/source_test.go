@@ -342,13 +342,20 @@ func functions(s source) []*ast.FuncDecl {
 // readSources reads every Go file of this module, whatever its build tags; nested modules and testdata are left out.
 func readSources(t *testing.T) []source {
 	t.Helper()
+	return readTree(t, skipDir)
+}
+
+// readTree reads the Go files of the repository, except in directories for which skip returns fs.SkipDir.
+func readTree(t *testing.T, skip func(name, base string) error) []source {
+	t.Helper()
+
 	var sources []source
 	err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		if entry.IsDir() {
-			return skipDir(name, entry.Name())
+			return skip(name, entry.Name())
 		}
 		if !strings.HasSuffix(name, ".go") {
 			return nil
@@ -379,10 +386,18 @@ func skipDir(name, base string) error {
 	if name == root {
 		return nil
 	}
-	if base == "testdata" || base == "bin" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") {
+	if _, err := os.Stat(filepath.Join(name, "go.mod")); !errors.Is(err, fs.ErrNotExist) {
 		return fs.SkipDir
 	}
-	if _, err := os.Stat(filepath.Join(name, "go.mod")); !errors.Is(err, fs.ErrNotExist) {
+	return skipIgnored(name, base)
+}
+
+// skipIgnored returns fs.SkipDir for test data, build output and hidden directories.
+func skipIgnored(name, base string) error {
+	if name == root {
+		return nil
+	}
+	if base == "testdata" || base == "bin" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") {
 		return fs.SkipDir
 	}
 	return nil
