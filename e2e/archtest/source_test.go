@@ -25,7 +25,7 @@ import (
 const (
 	root = "../.." // of the module
 
-	maxComplexity     = 31 // cognitive complexity of a function, as gocognit counts it
+	maxComplexity     = 28 // cognitive complexity of a function, as gocognit counts it
 	maxFileStatements = 350
 	maxParameters     = 5
 )
