@@ -232,7 +232,8 @@ func nodeReadyCondition(o observation) conditionState {
 
 func nodeGuardedCondition(o observation) conditionState {
 	return conditionState{metav1.ConditionFalse, v1alpha1.ReasonGuardFailed,
-		fmt.Sprintf("pods that tolerate every taint may be scheduled to the virtual node, where they do not start: %.1000s", o.node.GuardErr)}
+		fmt.Sprintf("the virtual node may refuse the pods of newly opened namespaces, or get pods that tolerate every taint "+
+			"and do not start there: %.1000s", o.node.GuardErr)}
 }
 
 // unknownPools returns the borrowed pools that the provider does not offer, and those that it does. Both are empty while

@@ -159,13 +159,16 @@ func (g *guardReconciler) reconcile(ctx context.Context, rejected []reflector.Te
 	}
 
 	have := g.manager.pods.Index(indexByNode, g.node)
-	g.deleted = slices.DeleteFunc(g.deleted, func(pod *corev1.Pod) bool { return !slices.Contains(have, pod) })
+	g.deleted = stillCached(g.deleted, have)
 	g.revision.Store(nextRevision(g.revision.Load(), have, g.needsRenewal.Swap(false)))
-	count, applyErr := g.apply(ctx, g.desiredPods(in), have)
+
+	want := g.desiredPods(in)
+	heldErr := heldGuardError(want, have)
+	count, applyErr := g.apply(ctx, want, have)
 	if g.podCount.Swap(count) != count {
 		g.owner.requestUpdate()
 	}
-	return cmp.Or(err, applyErr)
+	return cmp.Or(err, applyErr, heldErr)
 }
 
 // apply executes the steps of planGuards, and returns the number of desired guards that were not denied. It completes a
@@ -229,7 +232,7 @@ func isDenied(err error) bool {
 func withoutDenied(want, have []*corev1.Pod, denied *corev1.Pod) []*corev1.Pod {
 	want = slices.DeleteFunc(slices.Clone(want), func(pod *corev1.Pod) bool { return pod == denied })
 	for _, pod := range have {
-		if apiequality.Semantic.DeepEqual(antiAffinityTerms(pod), antiAffinityTerms(denied)) {
+		if !isHalfDeleted(pod) && apiequality.Semantic.DeepEqual(antiAffinityTerms(pod), antiAffinityTerms(denied)) {
 			want = append(want, pod)
 		}
 	}
@@ -270,14 +273,14 @@ func planGuards(want, have []*corev1.Pod) guardStep {
 	}
 
 	for _, pod := range have {
-		if find(want, pod.Name) == nil && pod.DeletionTimestamp == nil {
+		if isHalfDeleted(pod) || (find(want, pod.Name) == nil && !isHeld(pod)) {
 			return guardStep{guardDelete, pod}
 		}
 	}
 
 	for _, pod := range want {
 		switch existing := find(have, pod.Name); {
-		case existing.DeletionTimestamp != nil: // recreated once it is gone
+		case isHeld(existing): // it still applies, and is recreated once it is gone
 		case existing.Status.Phase != corev1.PodRunning:
 			return guardStep{guardSetRunning, existing}
 		case len(existing.OwnerReferences) == 0:

@@ -58,6 +58,7 @@ func TestPlanGuards(t *testing.T) {
 
 	running := func(pod *corev1.Pod) { pod.Status.Phase = corev1.PodRunning }
 	owned := func(pod *corev1.Pod) { pod.OwnerReferences = []metav1.OwnerReference{{Kind: "Node"}} }
+	held := func(pod *corev1.Pod) { pod.Finalizers = []string{"example.com/keep"} }
 	terminating := func(pod *corev1.Pod) { pod.DeletionTimestamp = new(metav1.Now()) }
 	for name, row := range map[string]struct {
 		have   []*corev1.Pod
@@ -67,10 +68,12 @@ func TestPlanGuards(t *testing.T) {
 		"none":                          {nil, guardCreate, want.Name},
 		"only an outdated guard":        {[]*corev1.Pod{with(other, running, owned)}, guardCreate, want.Name},
 		"desired and outdated guard":    {[]*corev1.Pod{with(other, running, owned), want}, guardDelete, other.Name},
-		"outdated guard is terminating": {[]*corev1.Pod{with(other, terminating), want}, guardSetRunning, want.Name},
+		"outdated guard is terminating": {[]*corev1.Pod{with(other, terminating), want}, guardDelete, other.Name},
+		"outdated guard is held":        {[]*corev1.Pod{with(other, terminating, held), want}, guardSetRunning, want.Name},
 		"running, without an owner":     {[]*corev1.Pod{with(want, running)}, guardSetOwner, want.Name},
 		"up to date":                    {[]*corev1.Pod{with(want, running, owned)}, guardNone, ""},
-		"desired guard is terminating":  {[]*corev1.Pod{with(want, running, owned, terminating)}, guardNone, ""},
+		"desired guard is terminating":  {[]*corev1.Pod{with(want, running, owned, terminating)}, guardDelete, want.Name},
+		"desired guard is held":         {[]*corev1.Pod{with(want, terminating, held)}, guardNone, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := planGuards([]*corev1.Pod{want}, row.have)

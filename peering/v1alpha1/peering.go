@@ -271,7 +271,8 @@ const (
 	ConditionNodeReady = "NodeReady"
 
 	// ConditionNodeGuarded (with borrow) is present, and False, only while the guard pods of the virtual node cannot be
-	// reconciled, usually because admission denies them. It does not affect Ready. Reason: GuardFailed.
+	// reconciled, because admission denies them or a finalizer keeps an outdated one, for example. It does not affect
+	// Ready. Reason: GuardFailed.
 	ConditionNodeGuarded = "NodeGuarded"
 
 	// ConditionPoolsOffered (with borrow.pools) is present, and False, only while the provider does not offer a pool that

@@ -234,14 +234,15 @@ func newTwin(f podFacts) *Twin {
 func newPeeringStatus(p *v1alpha1.Peering) peeringStatus {
 	h := peeringStatus{Name: p.Name, Conditions: []peeringCondition{}}
 	for _, kind := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionTunnelUp,
-		v1alpha1.ConditionNodeReady, v1alpha1.ConditionPoolsOffered, v1alpha1.ConditionNetworksOpen, v1alpha1.ConditionReady} {
+		v1alpha1.ConditionNodeReady, v1alpha1.ConditionNodeGuarded, v1alpha1.ConditionPoolsOffered, v1alpha1.ConditionNetworksOpen,
+		v1alpha1.ConditionReady} {
 		c := peerings.Condition(p, kind)
 		switch {
 		case c != nil && c.Status == metav1.ConditionTrue:
 			h.Conditions = append(h.Conditions, peeringCondition{Type: kind, Status: string(c.Status)})
 		case c != nil:
 			h.Conditions = append(h.Conditions, peeringCondition{kind, string(c.Status), c.Reason, c.Message})
-		case kind != v1alpha1.ConditionTunnelUp && kind != v1alpha1.ConditionPoolsOffered && kind != v1alpha1.ConditionNetworksOpen: // these are optional
+		case kind == v1alpha1.ConditionAuthenticated, kind == v1alpha1.ConditionNodeReady, kind == v1alpha1.ConditionReady: // the others are optional
 			h.Conditions = append(h.Conditions, peeringCondition{kind, string(metav1.ConditionUnknown), "NotSeen", "not reported yet"})
 		}
 	}

@@ -183,12 +183,18 @@ func (f podFacts) schedulingAdvice() []string {
 	return append(next, f.notReadyAdvice()...)
 }
 
-// notReadyAdvice says which peers accept no pods, and why.
+// notReadyAdvice says which peers accept no pods or have faulty guards, and why.
 func (f podFacts) notReadyAdvice() (next []string) {
 	for i := range f.providers {
-		if p := &f.providers[i]; !peerings.IsConditionTrue(p, v1alpha1.ConditionNodeReady) {
+		p := &f.providers[i]
+		if !peerings.IsConditionTrue(p, v1alpha1.ConditionNodeReady) {
 			problem, advice := peerings.ExplainNotReady(f.flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 			next = append(next, fmt.Sprintf("The peer %s accepts no pods: %s %s", p.Name, console.Sentence(problem), advice))
+		}
+
+		if c := peerings.Condition(p, v1alpha1.ConditionNodeGuarded); c != nil && c.Status == metav1.ConditionFalse {
+			next = append(next, fmt.Sprintf("The guards of the peer %s are not up to date: %s %s",
+				p.Name, console.Sentence(c.Message), peerings.Advise(f.ref(), p, *c)))
 		}
 	}
 	return next

@@ -41,8 +41,8 @@ func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) 
 	case v1alpha1.ReasonNodeFailed:
 		return "Fix the problem in the message; spillwayd retries."
 	case v1alpha1.ReasonGuardFailed:
-		return "Fix the problem in the message; spillwayd retries. If an admission policy denies the guard pod, exempt pods in " +
-			v1alpha1.SystemNamespace + " with the label " + v1alpha1.LabelGuard + ": they run no container."
+		return "Fix the problem in the message; spillwayd retries. If an admission policy denies the guard pod or adds a finalizer, " +
+			"exempt pods in " + v1alpha1.SystemNamespace + " with the label " + v1alpha1.LabelGuard + ": they run no container."
 	case v1alpha1.ReasonUnknownPool:
 		return "Correct spec.borrow.pools, or ask the provider to share the pool: " + ref.Kubectl("edit peering", p.Name)
 	case v1alpha1.ReasonStarting:
