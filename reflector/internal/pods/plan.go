@@ -52,6 +52,8 @@ type planEnv struct {
 	waitFor string
 	// syncErr is why an object that the pod references cannot be copied.
 	syncErr core.SyncError
+	// result is the status with which the twin had finished before it was deleted, if the pod has not reported it yet.
+	result *corev1.PodStatus
 	// sawTwinDeleted is true if the watch has reported the deletion of this pod's twin.
 	sawTwinDeleted bool
 	// isReplacement is true if the pod replaces one that the provider has terminated.
@@ -98,6 +100,8 @@ func plan(local, twin *corev1.Pod, env planEnv) step {
 			return plan(local, nil, env)
 		}
 		return planOrphan(twin)
+	case env.result != nil:
+		return planResult(local, env)
 	case env.recreateIn < 0 && !podstatus.IsTerminal(local):
 		return planRecreate(local, env.apiNow())
 	case local.DeletionTimestamp != nil:
@@ -218,7 +222,7 @@ func planTerminal(local, twin *corev1.Pod, env planEnv) step {
 		return step{kind: core.StepNone}
 	}
 	if podstatus.IsTerminal(twin) {
-		return planStatus(local, translate.PodStatus(local, twin, env.Env))
+		return planFinished(local, twin, env)
 	}
 	return planDeleteTwin(twin, time.Duration(ptr.Deref(twin.Spec.TerminationGracePeriodSeconds, 30))*time.Second)
 }
@@ -227,7 +231,7 @@ func planTerminal(local, twin *corev1.Pod, env planEnv) step {
 func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 	if core.HasStarted(local) && local.Spec.RestartPolicy != corev1.RestartPolicyAlways {
 		s := planStatus(local, translate.TwinDeletedStatus(local, metav1.NewTime(env.apiNow())))
-		s.confirmTwinGone = !env.sawTwinDeleted
+		s.confirmTwinGone = !env.sawTwinDeleted || env.peerLost // a lost peer may have recorded a result
 		return s
 	}
 	if env.deletionCause != nil && !env.peerLost { // the twin has terminated faster than it was reconciled
@@ -253,7 +257,15 @@ func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 		return step{kind: core.StepNone}
 	}
 
+	return planCreate(local, env)
+}
+
+// planCreate creates the twin of a local pod.
+func planCreate(local *corev1.Pod, env planEnv) step {
 	twin := translate.Twin(local, env.Env)
+	if awaitsResult(local) {
+		twin.Annotations[v1alpha1.AnnotationKeepResult] = "true"
+	}
 	if core.HasStarted(local) || env.sawTwinDeleted || env.isReplacement {
 		twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
 	}
