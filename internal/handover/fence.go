@@ -93,8 +93,9 @@ func (p *planner) liftFence(side Side) func() *Step {
 
 // initialFence returns home's policy, and the binding that applies it to PVCs.
 func (r *Record) initialFence() []Object {
-	message := fmt.Sprintf("this object was handed over to the cluster %s, and would start here without its data. Deploy it there. "+
-		"To run it here nevertheless, a cluster administrator can lift the fence: kubectl %s", r.Peering, LiftFenceArgs(r.Namespace))
+	message := fmt.Sprintf("this object was handed over to the cluster %s, and would start here without its data. "+
+		"Deploy it there once the handover is finished. While the clusters are peered, a copy here would get a share of the requests. "+
+		"If that is intended, a cluster administrator can lift the fence: kubectl %s", r.Peering, LiftFenceArgs(r.Namespace))
 	policy := r.fencePolicy(r.handedOverExpression(), message, pvcRule(), podRule(), workloadRule())
 	return []Object{policy, r.fenceBinding("pvcs", admissionv1.Deny, pvcRule())}
 }

@@ -32,7 +32,7 @@ func TestRandomUser(t *testing.T) {
 				u.conclude(namespace, pick(u.world, Start, Rollback, Finish))
 			}
 
-			u.makeRoom()
+			u.unblockPods()
 			for _, namespace := range order {
 				u.expectServed(namespace)
 			}

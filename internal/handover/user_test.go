@@ -143,8 +143,8 @@ func (w *world) raiseQuotas(side Side) {
 	}
 }
 
-// makeRoom undoes whatever keeps a pod from being created or scheduled, as its Events would tell the user to.
-func (w *world) makeRoom() {
+// unblockPods undoes whatever keeps a pod from being created or scheduled, as its Events would tell the user to.
+func (w *world) unblockPods() {
 	w.revoke(false)
 	for _, side := range []Side{Home, Cloud} {
 		w.cordon(side, false)
@@ -194,7 +194,7 @@ func (u *user) follow(namespace string, goal Goal, step Step) Goal {
 	}
 
 	if step.Action == Wait && step.Remedy == "" {
-		u.makeRoom()
+		u.unblockPods()
 		return goal
 	}
 
@@ -223,7 +223,7 @@ func (u *user) remedies(namespace string) map[string]func(match []string) {
 		`run spillway revoke home --undo`:        func([]string) { u.revoke(false) },
 		`Raise spec.share`:                       func([]string) { u.raiseQuotas(Cloud) },
 		`Raise the quota (at home|in the cloud)`: func(m []string) { u.raiseQuotas(sides[m[1]]) },
-		`Repair the pods`:                        func([]string) { u.makeRoom() },
+		`Repair the pods`:                        func([]string) { u.unblockPods() },
 		`Give .* with -f`:                        func([]string) { u.manifests = u.releases },
 		`(\S+) was deleted at home. Create it again`: func(m []string) {
 			u.create(Home, find(u.releases, m[1]).DeepCopyObject().(Object))
