@@ -1,4 +1,4 @@
-// Package eviction evicts pods through the Eviction API, which honors PodDisruptionBudgets.
+// Package eviction removes the pods of users, for controllers and for the CLI. It decides nothing.
 package eviction
 
 import (

@@ -1,0 +1,72 @@
+// Package removal has the rules that every removal of a user's pod follows, whatever its cause. It is pure. Package
+// placement adds what needs the capacity of nodes, and eviction.Remove carries out each Step.
+package removal
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Method is how a pod is removed.
+type Method string
+
+// The methods of a Step.
+const (
+	// Evict uses the Eviction API, which honors PodDisruptionBudgets.
+	Evict Method = "Evict"
+	// Delete ignores budgets. The pod stays until its containers have stopped.
+	Delete Method = "Delete"
+	// ForceDelete ignores budgets, and removes the pod at once, even if its twin still runs.
+	ForceDelete Method = "ForceDelete"
+)
+
+// Step is the removal of one pod. It never applies to a later pod of the same name.
+type Step struct {
+	Pod    *corev1.Pod
+	Method Method
+	// IfUnchanged restricts the step to this version of the pod, which may otherwise have started since the decision.
+	IfUnchanged bool
+}
+
+// IsRecreated reports whether the pod's controller is known to replace a deleted pod. Others, such as workflow engines,
+// may count the deletion as a failure.
+func IsRecreated(pod *corev1.Pod) bool {
+	owner := metav1.GetControllerOfNoCopy(pod)
+	if owner == nil {
+		return false
+	}
+	return owner.Kind == "ReplicaSet" || owner.Kind == "StatefulSet" || (owner.Kind == "Job" && owner.APIVersion == "batch/v1")
+}
+
+// IsJobPod reports whether a Job controls a pod. A Job counts an evicted pod as failed.
+func IsJobPod(pod *corev1.Pod) bool { return controllerKind(pod) == "Job" }
+
+// IsStatefulSetPod reports whether a StatefulSet controls a pod. Such a pod must never run twice.
+func IsStatefulSetPod(pod *corev1.Pod) bool { return controllerKind(pod) == "StatefulSet" }
+
+func controllerKind(pod *corev1.Pod) string {
+	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
+		return owner.Kind
+	}
+	return ""
+}
+
+// HasPVC reports whether a pod mounts a PVC, including that of an ephemeral volume.
+func HasPVC(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
+		return v.PersistentVolumeClaim != nil || v.Ephemeral != nil
+	})
+}
+
+// WhyNotReplaceable returns why the eviction of a pod would lose work, as a clause, or "" if it would not.
+func WhyNotReplaceable(pod *corev1.Pod) string {
+	switch {
+	case metav1.GetControllerOfNoCopy(pod) == nil:
+		return "it has no controller"
+	case IsJobPod(pod):
+		return "its Job would count a failure"
+	}
+	return ""
+}
