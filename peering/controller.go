@@ -91,6 +91,7 @@ type Controller struct {
 	links         map[string]*link.Link          // by Peering name; worker only
 	credentials   map[string]*credential.Manager // one for each of links; worker only
 	received      map[string]string              // the credential of the last Event, by Peering name; worker only
+	evacuations   map[string]evacuationPass      // by Peering name; worker only
 	lastNodes     map[string]Node                // the last Node passed to VirtualNodes, by Peering name; worker only
 }
 
@@ -103,7 +104,7 @@ func New(cfg Config) (*Controller, error) {
 
 	c := &Controller{
 		cfg: cfg, client: peerings, status: newStatusWriter(peerings), links: map[string]*link.Link{}, lastNodes: map[string]Node{},
-		credentials: map[string]*credential.Manager{}, received: map[string]string{},
+		credentials: map[string]*credential.Manager{}, received: map[string]string{}, evacuations: map[string]evacuationPass{},
 		queue: workqueue.NewTypedRateLimitingQueueWithConfig(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[string](50*time.Millisecond, 10*time.Second),
 			workqueue.TypedRateLimitingQueueConfig[string]{Name: "peerings", MetricsProvider: metrics.Queues{}}),
@@ -297,6 +298,7 @@ func (c *Controller) forget(name string) {
 	}
 	delete(c.inventories.written, name)
 	delete(c.received, name)
+	delete(c.evacuations, name)
 	c.network.Forget(name)
 	c.status.forget(name)
 	c.tenants.Forget(name)

@@ -22,9 +22,9 @@ func (c *Controller) finalize(ctx context.Context, p *v1alpha1.Peering, borrows,
 	status *v1alpha1.PeeringStatus) (time.Duration, error) {
 	if !borrows && slices.Contains(p.Finalizers, v1alpha1.FinalizerConsumer) {
 		gone, after, err := c.removeNode(ctx, p)
-		blockedByVolumes := err == nil && !gone && !shares && awaitsVolumes(p)
-		if blockedByVolumes && slices.Contains(p.Finalizers, v1alpha1.FinalizerProvider) {
-			_, err = c.removeTenant(ctx, p, status) // waiting for our volumes must not delay the removal of the tenant
+		blocked := err == nil && !gone && (awaitsVolumes(p) || awaitsPods(p))
+		if blocked && !shares && slices.Contains(p.Finalizers, v1alpha1.FinalizerProvider) {
+			_, err = c.removeTenant(ctx, p, status) // waiting for our pods or volumes must not delay the removal of the tenant
 		}
 		if err != nil || !gone {
 			return after, err
@@ -97,7 +97,7 @@ type peerState int
 const (
 	peerPending  peerState = iota // a new link has had no response yet
 	peerUsable                    // the peer responds and shares with this cluster
-	peerUnusable                  // the removal does not wait for its pods
+	peerUnusable                  // its twins cannot be stopped
 )
 
 // stateOfPeer classifies a peer whose link is usable. synced reports whether the watch of the peer's Peering has
@@ -139,17 +139,15 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 	case peerPending:
 		return false, pollInterval, nil
 	case peerUsable:
-		if err := c.resumeNode(ctx, p, l, s); err != nil {
-			return false, 0, err
-		}
+		err = c.resumeNode(ctx, p, l, s)
+	case peerUnusable:
+		err = c.markNodeLost(ctx, p, l)
 	}
-
-	node := v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)
-	if gone, _, err = c.cfg.Nodes.Remove(ctx, p.Name, node, peer == peerUnusable); err != nil {
+	if err != nil {
 		return false, 0, err
 	}
-	if !gone {
-		after, err = c.awaitVolumes(ctx, p, peer == peerUsable)
+
+	if gone, after, err = c.emptyAndDeleteNode(ctx, p, peer == peerUsable); !gone {
 		return false, after, err
 	}
 	if peer == peerUsable && !hasLiveDuplicate(p, c.peerings.List()) {
@@ -165,6 +163,41 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 
 	delete(c.lastNodes, p.Name)
 	return true, 0, nil
+}
+
+// emptyAndDeleteNode performs one step of removing the pods and then the virtual nodes, and reports what holds them.
+func (c *Controller) emptyAndDeleteNode(ctx context.Context, p *v1alpha1.Peering, usable bool) (gone bool, after time.Duration, err error) {
+	pass, err := c.evacuate(ctx, p, usable)
+	if err != nil {
+		return false, 0, err
+	}
+	if written, err := c.reportPods(ctx, p, pass); written || err != nil {
+		return false, pollInterval, err
+	}
+
+	if pass.result.Left == 0 {
+		gone, _, err = c.cfg.Nodes.Remove(ctx, p.Name, v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow), !usable)
+		if gone || err != nil {
+			return gone, 0, err
+		}
+	}
+
+	after, err = c.awaitVolumes(ctx, p, usable)
+	return false, after, err
+}
+
+// markNodeLost makes the virtual node NotReady if its peer is lost while the removal waits for pods, so that Services
+// stop using them and onPeerLost applies.
+func (c *Controller) markNodeLost(ctx context.Context, p *v1alpha1.Peering, l *link.Link) error {
+	if l == nil || p.Spec.Borrow == nil || !awaitsPods(p) {
+		return nil
+	}
+
+	s := l.State()
+	if s.Remote != nil && isWrongCluster(observation{spec: p.Spec, localClusterID: c.cfg.ClusterID, link: s}) {
+		return nil
+	}
+	return c.ensureNode(ctx, p, l, s, false)
 }
 
 // resumeNode keeps the virtual node of a usable peer running during its removal, even after a restart or an outage,

@@ -117,7 +117,7 @@ func (c *Controller) reportTransferredVolumes(ctx context.Context, p *v1alpha1.P
 	status := p.Status.DeepCopy()
 	meta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionTenantReady)
 	setCondition(&status.Conditions, v1alpha1.ConditionTenantRemoved, blocked, p.Generation)
-	if p.DeletionTimestamp != nil && !awaitsVolumes(p) {
+	if p.DeletionTimestamp != nil && !awaitsVolumes(p) && !awaitsPods(p) {
 		setCondition(&status.Conditions, v1alpha1.ConditionReady, blocked, p.Generation)
 	}
 
@@ -128,11 +128,17 @@ func (c *Controller) reportTransferredVolumes(ctx context.Context, p *v1alpha1.P
 // annotation that was left by one, or copied with a manifest, must not apply to the next.
 func (c *Controller) clearEndedRemovals(ctx context.Context, p *v1alpha1.Peering, borrows, shares bool) error {
 	err := c.clearRemovalCondition(ctx, p, v1alpha1.ConditionVolumesRemoved)
+	if err == nil {
+		err = c.clearRemovalCondition(ctx, p, v1alpha1.ConditionPodsRemoved)
+	}
 	if err == nil && (shares || !slices.Contains(p.Finalizers, v1alpha1.FinalizerProvider)) {
 		err = c.clearRemovalCondition(ctx, p, v1alpha1.ConditionTenantRemoved)
 	}
 	if err == nil && borrows {
 		err = c.clearAnnotation(ctx, p, v1alpha1.AnnotationAbandonVolumes)
+	}
+	if err == nil && borrows {
+		err = c.clearAnnotation(ctx, p, v1alpha1.AnnotationForceRemoval)
 	}
 	if err == nil && shares {
 		err = c.clearAnnotation(ctx, p, v1alpha1.AnnotationDiscardVolumes)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/internal/rules/removal"
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector"
@@ -20,6 +22,7 @@ import (
 // Remove cordons a peer's virtual nodes, deletes their pods, and then deletes the nodes. nodeName is the peer's own node.
 // With force, it deletes the pods immediately, without waiting for the peer. Each call makes one pass and returns the
 // number of pods left; call it again until gone is true. The nodes stay while the peer has Volumes, even with force.
+// It ignores PodDisruptionBudgets, so the peering controller evicts the pods of users first.
 // Remove is idempotent, and also handles nodes for which Ensure has not been called since a restart.
 func (n *Nodes) Remove(ctx context.Context, name, nodeName string, force bool) (gone bool, left int, err error) {
 	v, running := n.snapshot(name)
@@ -181,10 +184,8 @@ func (n *Nodes) forceDeletePods(ctx context.Context, nodeName string, matches fu
 	}
 
 	for _, pod := range pods {
-		err := n.cfg.Client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{
-			GracePeriodSeconds: new(int64), Preconditions: metav1.NewUIDPreconditions(string(pod.UID)),
-		})
-		if err != nil && !apierrors.IsNotFound(err) {
+		err := eviction.Remove(ctx, n.cfg.Client, removal.Step{Pod: &corev1.Pod{ObjectMeta: pod}, Method: removal.ForceDelete})
+		if err != nil && !eviction.IsObsolete(err) {
 			return 0, fmt.Errorf("delete pod %s/%s: %w", pod.Namespace, pod.Name, err)
 		}
 		deleted++

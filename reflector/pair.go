@@ -9,10 +9,10 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/internal/inventory"
@@ -152,7 +152,7 @@ func (p *Pair) Twins() int {
 	return n
 }
 
-// Drain deletes the pods on all virtual nodes, so that their controllers create replacements elsewhere. With force, it
+// Drain deletes the pods that are left on the virtual nodes, regardless of their PodDisruptionBudgets. With force, it
 // removes the pod objects at once, which is for an unreachable peer. It returns how many pods are left; call it again
 // until none is. Without force, movers stay while the peer has volumes, so that those can still be copied home.
 func (p *Pair) Drain(ctx context.Context, force bool) (left int, err error) {
@@ -168,13 +168,13 @@ func (p *Pair) Drain(ctx context.Context, force bool) (left int, err error) {
 			continue
 		}
 
-		opts := metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}
+		step := removal.Step{Pod: pod, Method: removal.Delete}
 		if force {
-			opts.GracePeriodSeconds = new(int64)
+			step.Method = removal.ForceDelete
 		}
 
-		err := p.core.Home.Config.Client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, opts)
-		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+		err := eviction.Remove(ctx, p.core.Home.Config.Client, step)
+		if err != nil && !eviction.IsObsolete(err) {
 			errs = append(errs, fmt.Errorf("delete pod %s/%s: %w", pod.Namespace, pod.Name, err))
 		}
 	}

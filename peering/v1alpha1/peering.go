@@ -332,6 +332,17 @@ const (
 	ReasonNotExchanged       = "NotExchanged"
 )
 
+// The PodsRemoved condition of a Peering, and its reasons.
+const (
+	// ConditionPodsRemoved is present, and False, only while the removal of a virtual node waits for pods that may not
+	// leave yet. The message says what holds them.
+	ConditionPodsRemoved = "PodsRemoved"
+	// ReasonPodsInPeer means that pods wait for a PodDisruptionBudget, for other pods of their workload, or for a place.
+	ReasonPodsInPeer = "PodsInPeer"
+	// ReasonPodsUnreachable means that pods may still run in a peer that cannot be reached.
+	ReasonPodsUnreachable = "PodsUnreachable"
+)
+
 // The VolumesRemoved condition of a Peering, and its reasons.
 const (
 	// ConditionVolumesRemoved is present, and False, only while the removal of a virtual node waits for
@@ -368,8 +379,8 @@ type PeeringStatus struct {
 	ClusterID string `json:"clusterID,omitempty"`
 
 	// conditions are Ready and, where they apply, TenantReady, Authenticated, NodeReady, TunnelUp and
-	// ServicesExchanged and NetworksOpen. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved, TenantRemoved and Readable are
-	// present only while they are False.
+	// ServicesExchanged and NetworksOpen. NodeGuarded, PoolsOffered, CredentialRotated, PodsRemoved, VolumesRemoved, TenantRemoved and
+	// Readable are present only while they are False.
 	// +optional
 	// +listType=map
 	// +listMapKey=type

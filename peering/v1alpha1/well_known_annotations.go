@@ -60,6 +60,16 @@ const (
 	// data is in an unreachable peer. `spillway unpeer --force` sets it. The controller removes it from a Peering that
 	// borrows and is not being deleted.
 	AnnotationAbandonVolumes = "spillway.dev/abandon-volumes"
+
+	// AnnotationForceRemoval with the value "true" allows the removal of a Peering to delete pods whose replacements
+	// cannot start, in spite of their PodDisruptionBudgets, and to replace the pods of StatefulSets in an unreachable
+	// peer. `spillway unpeer --force` sets it. The controller removes it from a Peering that borrows and is not being
+	// deleted.
+	AnnotationForceRemoval = "spillway.dev/force-removal"
+
+	// ForceRemovalImmediate is the value of AnnotationForceRemoval that deletes all pods at once. `spillway unpeer` sets
+	// it in the consumer when it runs in the provider, which does not wait for the budgets of a tenant.
+	ForceRemovalImmediate = "immediate"
 )
 
 // Annotations of virtual nodes.
