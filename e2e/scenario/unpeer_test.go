@@ -91,13 +91,7 @@ func TestUnpeerWithVolumes(t *testing.T) {
 	}
 	s.must(s.consumer.Peerings.Delete(s.ctx, west, metav1.DeleteOptions{}))
 	s.awaitBlockedOnVolumes(v1alpha1.ReasonVolumesInPeer)
-	s.eventually(longTimeout, "the peer is no longer a tenant", func(ctx context.Context) error {
-		tenants, err := s.consumer.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
-		if err == nil && len(tenants.Items) > 0 {
-			return fmt.Errorf("namespace %s is %s", tenants.Items[0].Name, tenants.Items[0].Status.Phase)
-		}
-		return err
-	})
+	s.awaitNoTenant()
 	if r := s.spillway(s.ctx, "unpeer", "--context", east, west, "--force", "--timeout", "3s"); r.code == 0 {
 		t.Fatalf("unpeer --force abandons the volumes of a reachable provider: %s", r)
 	}
@@ -136,6 +130,18 @@ func TestUnpeerWithVolumes(t *testing.T) {
 	if r := s.spillway(s.ctx, "unpeer", "--context", west, east); r.code != 0 {
 		t.Errorf("unpeer at the provider: %s", r)
 	}
+}
+
+// awaitNoTenant waits until the consumer has no tenant namespace.
+func (s *scenario) awaitNoTenant() {
+	s.Helper()
+	s.eventually(longTimeout, "the peer is no longer a tenant", func(ctx context.Context) error {
+		tenants, err := s.consumer.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
+		if err == nil && len(tenants.Items) > 0 {
+			return fmt.Errorf("namespace %s is %s", tenants.Items[0].Name, tenants.Items[0].Status.Phase)
+		}
+		return err
+	})
 }
 
 // createRemoteVolume creates a PVC with a pod that places it in the provider, and returns the name of its

@@ -18,8 +18,8 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/install"
-	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
+	"github.com/spillway-dev/spillway/internal/evacuation"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -53,7 +53,13 @@ type inventory struct {
 	Transferred   []transfers.Blocker      `json:"transferredVolumes,omitempty"` // of this cluster, then of its tenants
 	RetainedDisks []transfers.RetainedDisk `json:"retainedDisks,omitempty"`      // at home; they are not deleted
 
-	offloadPeers []string // peers in which the Offloaded pods run
+	// subset of Offloaded that belongs to StatefulSets, and cannot be stopped in the peer
+	RunTwice []string `json:"runTwice,omitempty"`
+
+	stateful     []string                // subset of Offloaded that belongs to StatefulSets
+	pods         map[string][]corev1.Pod // the Offloaded pods by peer
+	notes        []string                // about the Offloaded pods
+	offloadPeers []string                // peers in which the Offloaded pods run
 	peerings     []v1alpha1.Peering
 	chart        []*resource.Info
 	nodes        []corev1.Node // virtual nodes
@@ -88,7 +94,7 @@ func (t inventory) lines() []string {
 	for _, disk := range t.RetainedDisks {
 		lines = append(lines, fmt.Sprintf("the retained disk of %s stays; to release it first: %s", disk, disk.Release))
 	}
-	return lines
+	return append(lines, t.notes...)
 }
 
 // discover builds the inventory.
@@ -99,7 +105,7 @@ func (u *uninstallRun) discover(ctx context.Context) (inventory, error) {
 	}
 
 	for _, step := range []func(context.Context, *inventory) error{
-		u.findCRDs, u.findPeerings, u.findNodes, u.findTenantWorkloads, u.findVolumes, u.findTenants,
+		u.findCRDs, u.findPeerings, u.findNodes, u.findTenantWorkloads, u.findVolumes, u.findHeldPods, u.findTenants,
 		u.findExchangedObjects, u.findCSRs, u.findNamespaces,
 		u.findChartObjects,
 	} {
@@ -160,6 +166,7 @@ func (u *uninstallRun) findNodes(ctx context.Context, t *inventory) error {
 		return cluster.WrapError(u.home, "list nodes", err)
 	}
 
+	t.pods = map[string][]corev1.Pod{}
 	for i := range nodes.Items {
 		node := &nodes.Items[i]
 		if node.Labels[v1alpha1.LabelGateway] == install.GatewayInstalled {
@@ -190,12 +197,13 @@ func (t *inventory) addOffloadedPod(pod *corev1.Pod, peer string) {
 
 	name := pod.Namespace + "/" + pod.Name
 	t.Offloaded = append(t.Offloaded, name)
+	t.pods[peer] = append(t.pods[peer], *pod)
 	if !slices.Contains(t.offloadPeers, peer) {
 		t.offloadPeers = append(t.offloadPeers, peer)
 	}
 
 	// The replacement of a pod that selects a peer finds no node once the virtual nodes are gone.
-	if drain.SelectedPeer(pod) != "" && metav1.GetControllerOfNoCopy(pod) != nil {
+	if evacuation.SelectedPeer(pod) != "" && metav1.GetControllerOfNoCopy(pod) != nil {
 		t.Stranded = append(t.Stranded, name)
 	}
 }

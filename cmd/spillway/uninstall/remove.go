@@ -82,11 +82,19 @@ func (u *uninstallRun) unpeerAll(ctx context.Context) error {
 		u.steps.Note("No controller is running, so this command does its work: %s", reason)
 	}
 
+	if alive {
+		if err := u.directPodsHome(ctx); err != nil {
+			return err
+		}
+	}
+
+	// Peerings without pods come first, so that no budget delays the removal of a tenant.
+	slices.SortStableFunc(u.found.peerings, func(a, b v1alpha1.Peering) int { return len(u.found.pods[a.Name]) - len(u.found.pods[b.Name]) })
 	for i := range u.found.peerings {
 		home := *u.home
 		p := &unpeer.Run{Embedded: true, Steps: u.steps, Home: &home, Peering: &u.found.peerings[i],
 			Options: unpeer.Options{Local: u.options.local, Remote: u.options.local, Name: u.found.peerings[i].Name,
-				Force: !alive, DiscardVolumes: u.options.discardVolumes, Timeout: u.options.timeout}}
+				Force: !alive, ForcePods: u.options.force, DiscardVolumes: u.options.discardVolumes, Timeout: u.options.timeout}}
 		home.Role = "provider"
 		if p.Peering.Spec.Borrow != nil {
 			home.Role = "consumer"

@@ -74,8 +74,8 @@ func Command(term console.Terminal) *cobra.Command {
 and objects, tenants' namespaces, virtual nodes, labels and its own namespaces.
 
 The command refuses while pods of this cluster run in peers, unless you use --pods home: then their controllers create
-new ones here first. It also refuses while tenants' pods run here, unless you use --evict-tenants. It also works if a
-part of Spillway is gone already.
+new ones here first, within their PodDisruptionBudgets. It also refuses while tenants' pods run here, unless you use
+--evict-tenants. It also works if a part of Spillway is gone already.
 
 While a provider has the only current copy of a transferred volume, or a transfer is in progress, the command refuses in
 both clusters, unless you use --discard-volumes. It never deletes a retained disk at home, and lists those that it leaves.`,
@@ -103,7 +103,7 @@ both clusters, unless you use --discard-volumes. It never deletes a retained dis
 	flags.BoolVar(&options.evictTenants, "evict-tenants", false,
 		"terminate the pods of other clusters that run here, delete their PVCs, and remove these peerings")
 	flags.BoolVar(&options.force, "force", false,
-		"continue even if pods would stay Pending because their own node selector requires a peer")
+		"continue even if pods would stay Pending or run twice, and skip their PodDisruptionBudgets")
 	flags.BoolVar(&options.discardVolumes, "discard-volumes", false,
 		"abort volume transfers, and lose the data of transferred volumes whose only current copy is in a provider")
 	console.DryRunVar(flags, &options.dryRun, "only print what would happen")
@@ -213,8 +213,13 @@ func checkSafe(found inventory, options uninstallOptions, home *cluster.Cluster)
 			home.Title()+runVerb(len(found.Offloaded)), console.BulletList(found.Offloaded))
 	}
 
+	withForce := "\nWith --force:" + console.BulletList(unpeer.PodForceEffects(found.Stranded, found.stateful))
+	if len(found.RunTwice) > 0 && !options.force {
+		return console.Problemf("Wait until spillwayd runs and reaches the peer; or make sure that these pods have stopped, and use --force."+withForce,
+			"these pods of StatefulSets cannot be stopped in their peer, so they would run twice:%s", console.BulletList(found.RunTwice))
+	}
 	if len(found.Stranded) > 0 && !options.force {
-		return console.Problemf("Remove the selector "+v1alpha1.LabelPeer+" from their controllers, or repeat the command with --force.",
+		return console.Problemf("Remove the selector "+v1alpha1.LabelPeer+" from their controllers, or repeat the command with --force."+withForce,
 			"the node selectors of these pods require a peer, so their replacements would stay Pending:%s",
 			console.BulletList(found.Stranded))
 	}

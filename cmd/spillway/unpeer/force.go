@@ -14,6 +14,8 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	podremoval "github.com/spillway-dev/spillway/internal/rules/removal"
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -51,12 +53,8 @@ func (u *Run) forceRemove(ctx context.Context, r removal) error {
 // ForceDeleteNodes deletes virtual nodes and their pods. It cordons all of them first, so that no replacement is bound
 // to the next one.
 func ForceDeleteNodes(ctx context.Context, c *cluster.Cluster, nodes []corev1.Node) error {
-	for i := range nodes {
-		_, err := c.Kube.CoreV1().Nodes().Patch(ctx, nodes[i].Name, types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`),
-			metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
-		if err != nil && !apierrors.IsNotFound(err) {
-			return cluster.WrapError(c, "cordon node "+nodes[i].Name, err)
-		}
+	if err := Cordon(ctx, c, nodes); err != nil {
+		return err
 	}
 
 	for i := range nodes {
@@ -67,6 +65,26 @@ func ForceDeleteNodes(ctx context.Context, c *cluster.Cluster, nodes []corev1.No
 	return nil
 }
 
+// Cordon marks nodes unschedulable.
+func Cordon(ctx context.Context, c *cluster.Cluster, nodes []corev1.Node) error {
+	for i := range nodes {
+		_, err := c.Kube.CoreV1().Nodes().Patch(ctx, nodes[i].Name, types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`),
+			metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
+		if err != nil && !apierrors.IsNotFound(err) {
+			return cluster.WrapError(c, "cordon node "+nodes[i].Name, err)
+		}
+	}
+	return nil
+}
+
+func removePod(ctx context.Context, c *cluster.Cluster, pod *corev1.Pod, method podremoval.Method) error {
+	err := eviction.Remove(ctx, c.Kube, podremoval.Step{Pod: pod, Method: method})
+	if eviction.IsObsolete(err) {
+		return nil
+	}
+	return cluster.WrapError(c, fmt.Sprintf("delete pod %s/%s", pod.Namespace, pod.Name), err)
+}
+
 // forceDeleteNode deletes the pods of node without a grace period, and then the node and its Lease.
 func forceDeleteNode(ctx context.Context, c *cluster.Cluster, node *corev1.Node) error {
 	pods, err := c.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OnNode(node.Name))
@@ -75,11 +93,8 @@ func forceDeleteNode(ctx context.Context, c *cluster.Cluster, node *corev1.Node)
 	}
 
 	for i := range pods.Items {
-		pod := &pods.Items[i]
-		immediately := metav1.DeleteOptions{GracePeriodSeconds: new(int64), Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}
-		err := c.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, immediately)
-		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
-			return cluster.WrapError(c, fmt.Sprintf("delete pod %s/%s", pod.Namespace, pod.Name), err)
+		if err := removePod(ctx, c, &pods.Items[i], podremoval.ForceDelete); err != nil {
+			return err
 		}
 	}
 

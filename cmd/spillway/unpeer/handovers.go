@@ -25,7 +25,7 @@ func (u *Run) guardHandovers(ctx context.Context, r removal) error {
 	if u.Options.Force {
 		return nil
 	}
-	return s.RequireFinished()
+	return u.withForceEffects(s.RequireFinished())
 }
 
 // unlinkHandovers removes the exports, mirror Services and annotations of handovers, once the exchange of Services has ended.

@@ -26,6 +26,10 @@ type podImpact struct {
 
 	Pending []drain.StrandedPod `json:"pending,omitempty"` // subset of Recreated whose replacements could not run elsewhere
 
+	// KeepRunning has the namespace/name of the pods that cannot be stopped, because the peer is unreachable.
+	KeepRunning []string `json:"keepRunning,omitempty"`
+	stateful    []string // pods of StatefulSets, except those whose volumes are discarded
+
 	Migrations []string `json:"migrations,omitempty"` // namespace/name of the Migrations whose destination is the peer
 }
 
@@ -63,6 +67,11 @@ func predictPodImpact(pods []corev1.Pod) podImpact {
 
 // checkSafe returns an error if unpeering requires --force.
 func (f podImpact) checkSafe(peer string) error {
+	if len(f.KeepRunning) > 0 && len(f.stateful) > 0 {
+		return console.Problemf("Wait until the peer answers; or make sure that these pods have stopped, and continue with --force.",
+			"%s is unreachable, so %s of StatefulSets would run twice: %s", peer, console.Plural(len(f.stateful), "pod"),
+			console.JoinNames(f.stateful, maxListedPods))
+	}
 	if len(f.Pending) == 0 {
 		return nil
 	}
@@ -95,6 +104,10 @@ func (f podImpact) lines() []string {
 			strings.Join(f.Lost, ", ")))
 	}
 
+	if len(f.KeepRunning) > 0 {
+		lines = append(lines, f.keepRunningLine())
+	}
+
 	for _, s := range f.Pending[:min(len(f.Pending), 5)] {
 		lines = append(lines, fmt.Sprintf("The replacement of %s would stay Pending: %s", s.Pod, s.Reason))
 	}
@@ -112,6 +125,11 @@ func (f podImpact) lines() []string {
 	}
 
 	return lines
+}
+
+func (f podImpact) keepRunningLine() string {
+	return fmt.Sprintf("%s cannot be stopped from here, and may keep running in the peer until its Peering is removed too: %s",
+		console.Plural(len(f.KeepRunning), "pod"), console.JoinNames(f.KeepRunning, maxListedPods))
 }
 
 // tunnelImpact describes the effect of unpeering on p's tunnel. It returns "" if p has none.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -59,6 +58,9 @@ func (u *Run) Remove(ctx context.Context, lookup <-chan RemoteLookup) error {
 	if err := u.removeAtPeer(ctx); err != nil {
 		return err
 	}
+	if len(u.Leftovers) > 0 && len(u.podImpact.KeepRunning) > 0 {
+		u.Leftovers = append(u.Leftovers, u.podImpact.keepRunningLine())
+	}
 
 	u.printSummary()
 	return nil
@@ -87,7 +89,7 @@ func (u *Run) checkRemovable(ctx context.Context, r removal) (alive bool, err er
 	p := cluster.NoControllerError(r.cluster, reason)
 	p.Action = console.Sentence(p.Action) +
 		" Or repeat the command with --force, which removes everything from here without a grace period for pods."
-	return false, p
+	return false, u.withForceEffects(p)
 }
 
 // removeAtPeer removes the peering from the other cluster if that is reachable and has a controller. Otherwise it
@@ -142,14 +144,20 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) (err error) {
 	c := r.cluster
 	name := r.peering.Name
 	if !alive {
-		if err := u.discardAtConsumer(ctx, r, false); err != nil {
-			return err
-		}
-		return u.Steps.Run(c.Role+": Peering "+name+" is gone", func() (string, error) { return "by force", u.forceRemove(ctx, r) })
+		return u.removeWithoutController(ctx, r)
 	}
+
+	departure, err := u.watchDeparture(ctx, r)
+	if err != nil {
+		return err
+	}
+	defer departure.stop()
 
 	err = u.Steps.Run(c.Role+": removal of "+name+" started", func() (string, error) { return u.startRemoval(ctx, r) })
 	if err != nil {
+		return err
+	}
+	if err := u.releasePods(ctx, r); err != nil {
 		return err
 	}
 	if err := u.discardAtProvider(ctx, r); err != nil {
@@ -159,7 +167,7 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) (err error) {
 		return err
 	}
 	if r.borrow {
-		if err := u.waitForNodesRemoved(ctx, r); err != nil {
+		if err := u.waitForNodesRemoved(ctx, r, departure); err != nil {
 			return err
 		}
 	}
@@ -169,6 +177,16 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) (err error) {
 		return err
 	}
 	return u.Steps.Run(c.Role+": credential is gone", func() (string, error) { return "", removeSecrets(ctx, r) })
+}
+
+func (u *Run) removeWithoutController(ctx context.Context, r removal) error {
+	if err := u.recordUnstoppedPods(ctx, r); err != nil {
+		return err
+	}
+	if err := u.discardAtConsumer(ctx, r, false); err != nil {
+		return err
+	}
+	return u.Steps.Run(r.cluster.Role+": Peering "+r.peering.Name+" is gone", func() (string, error) { return "by force", u.forceRemove(ctx, r) })
 }
 
 // startRemoval deletes or patches the Peering, which makes the controllers clean up.
@@ -197,7 +215,7 @@ func (u *Run) startRemoval(ctx context.Context, r removal) (string, error) {
 
 // waitForNodesRemoved waits until the virtual nodes of r are empty and deleted. The controller deletes none of them
 // before all are empty.
-func (u *Run) waitForNodesRemoved(ctx context.Context, r removal) error {
+func (u *Run) waitForNodesRemoved(ctx context.Context, r removal, departure *departureWatch) error {
 	nodes, err := cluster.VirtualNodes(ctx, r.cluster, r.peering.Name)
 	if err != nil {
 		return err
@@ -206,7 +224,7 @@ func (u *Run) waitForNodesRemoved(ctx context.Context, r removal) error {
 	for i := range nodes {
 		node := nodes[i].Name
 		err := u.Steps.Run(r.cluster.Role+": no pods on node "+node,
-			func() (string, error) { return u.waitForPodsGone(ctx, r.cluster, node) })
+			func() (string, error) { return u.waitForPodsGone(ctx, r.cluster, node, departure) })
 		if err != nil {
 			return err
 		}
@@ -220,35 +238,6 @@ func (u *Run) waitForNodesRemoved(ctx context.Context, r removal) error {
 		}
 	}
 	return nil
-}
-
-func (u *Run) waitForPodsGone(ctx context.Context, c *cluster.Cluster, node string) (string, error) {
-	total := 0
-	left := []string(nil)
-	err := cluster.WatchUntil(ctx, cluster.PodSource(c), cluster.OffloadedTo(node), func(pods map[string]*corev1.Pod) bool {
-		left = left[:0]
-		for name, pod := range pods {
-			if !cluster.IsDaemonSetPod(pod) {
-				left = append(left, name)
-			}
-		}
-
-		total = max(total, len(left))
-		if len(left) == 0 {
-			return true
-		}
-
-		u.Steps.Progress("%s left on node %s", console.Plural(len(left), "pod"), node)
-		return false
-	})
-
-	slices.Sort(left)
-	if len(left) > 5 {
-		left = append(left[:5], "…")
-	}
-
-	return console.Plural(total, "pod") + " deleted", u.wrapWaitError(ctx, c, err,
-		fmt.Sprintf("pods are still on node %s: %s", node, strings.Join(left, ", ")))
 }
 
 // waitForNodeGone waits for the consumer's finalizer, which the controller removes after the node.

@@ -32,6 +32,7 @@ type Options struct {
 	Name           string // of the Peering; empty selects the one for Remote, or the only one
 	borrowOnly     bool
 	Force          bool
+	ForcePods      bool // the part of Force that concerns pods
 	DiscardVolumes bool
 	dryRun         bool
 	yes            bool
@@ -90,8 +91,12 @@ is deleted with everything that the provider created for this cluster. If new po
 because of an OffloadPolicy with when: Always, the command says so and changes nothing. It also names the imported
 Services that will stop working, in both clusters. At a terminal, it asks first.
 
-This also works if the provider does not answer: the command cleans this cluster, and says what is left in the other one
-and how to remove it later. You can leave out NAME if there is only one Peering, or if --remote-context says which.
+Pods leave as in spillway drain, within their PodDisruptionBudgets, and the command says what holds them. --force skips a
+budget only if replacements cannot start or the peer is unreachable. At a provider, the command waits for no budget.
+
+This also works if the provider does not answer: the command cleans this cluster, and says which pods keep running in the
+other one and how to remove them later. It needs --force if one belongs to a StatefulSet, because that pod then runs twice.
+You can leave out NAME if there is only one Peering, or if --remote-context says which.
 
 The command waits while PersistentVolumes have their data in the peer, and lists their PVCs. If the peer does not answer,
 --force deletes these PersistentVolumes here; the data stays in the peer.
@@ -119,7 +124,8 @@ spillway migrate rollback --discard-writes.`,
 	console.DryRunVar(flags, &options.dryRun, "only print what would happen")
 	flags.BoolVar(&options.borrowOnly, "borrow-only", false, "only stop borrowing, and keep sharing with that peer")
 	flags.BoolVar(&options.Force, "force", false,
-		"continue even if pods would stay Pending; abandon the volumes in a peer that does not answer; and if no spillwayd is running, "+
+		"continue even if pods would stay Pending or run twice, and skip their PodDisruptionBudgets; "+
+			"abandon the volumes in a peer that does not answer; and if no spillwayd is running, "+
 			"remove the node, its pods and finalizers from here, without a grace period")
 	flags.BoolVar(&options.DiscardVolumes, "discard-volumes", false,
 		"abort volume transfers, and lose the data of transferred volumes whose only current copy is in the provider")
@@ -208,6 +214,10 @@ func (u *Run) run(parent context.Context, term console.Terminal) error {
 	asks := !u.Options.yes && u.Peering.Spec.ClusterID != "" && console.IsInteractive()
 	u.previewPeer(ctx, lookup, asks || u.Options.dryRun)
 	refusal := u.guardBeforeChange(ctx, lookup)
+	if refusal == nil && !u.Options.Force {
+		refusal = u.withForceEffects(u.podImpact.checkSafe(u.Peering.Name))
+	}
+
 	if u.Options.dryRun {
 		if refusal != nil {
 			u.Steps.Note("This would be refused: %s", refusal)
@@ -216,10 +226,6 @@ func (u *Run) run(parent context.Context, term console.Terminal) error {
 		u.printRemote()
 		u.Steps.Headline("This was a dry run: nothing was changed.")
 		return nil
-	}
-
-	if refusal == nil && !u.Options.Force {
-		refusal = u.podImpact.checkSafe(u.Peering.Name)
 	}
 
 	if refusal == nil && asks {
@@ -347,19 +353,20 @@ func (u *Run) preview(ctx context.Context) error {
 		}
 	}
 
+	return u.previewPods(ctx)
+}
+
+// previewPods prints the impact on the pods of the virtual nodes.
+func (u *Run) previewPods(ctx context.Context) error {
 	nodes, err := cluster.VirtualNodes(ctx, u.Home, u.Peering.Name)
 	if err != nil {
 		return err
 	}
 
 	u.nodes = nodes
-	var bound []corev1.Pod
-	for _, node := range nodes {
-		pods, err := u.Home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OffloadedTo(node.Name))
-		if err != nil {
-			return cluster.WrapError(u.Home, "list the pods on node "+node.Name, err)
-		}
-		bound = append(bound, slices.DeleteFunc(pods.Items, func(pod corev1.Pod) bool { return cluster.IsDaemonSetPod(&pod) })...)
+	bound, err := podsOn(ctx, u.Home, nodes)
+	if err != nil {
+		return err
 	}
 
 	u.podImpact = predictPodImpact(bound)
@@ -369,7 +376,17 @@ func (u *Run) preview(ctx context.Context) error {
 		}
 	}
 
-	for _, line := range u.podImpact.lines() {
+	discarded, err := u.discardedVolumes(ctx, u.Home, u.Peering)
+	if err != nil {
+		return err
+	}
+
+	u.podImpact.stateful = StatefulPods(bound, discarded)
+	if IsUnreachable(u.Peering, nodes) {
+		u.podImpact.KeepRunning = unfinishedPods(bound)
+	}
+
+	for _, line := range slices.Concat(u.podImpact.lines(), BudgetNotes(ctx, u.Home, u.Peering.Name, bound)) {
 		u.Steps.Note("%s", line)
 	}
 	return nil

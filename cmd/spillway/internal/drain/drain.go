@@ -70,6 +70,9 @@ each pod can run elsewhere. It refuses if a pod has no controller, or if its rep
 use --force. It also refuses while the peer has the only current copy of a transferred volume, or a transfer is in
 progress, unless you use --discard-volumes. It never deletes a volume.
 
+A Deployment loses at most its maxUnavailable pods at a time, but at least one, and a StatefulSet one. The next pods
+wait until the replacements are Ready. With --force, they do not wait for replacements that cannot start.
+
 Jobs restart their pods elsewhere. DaemonSet pods are ignored. The peer stays cordoned until you run
 spillway uncordon.`,
 		Example: `  # preview the drain

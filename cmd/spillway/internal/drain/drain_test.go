@@ -131,13 +131,3 @@ func TestEvictionTracker_LimitsConcurrency(t *testing.T) {
 }
 
 // A node selector that Spillway added, for example to split a workload, is ignored.
-func TestSelectedPeer(t *testing.T) {
-	pod := &corev1.Pod{Spec: corev1.PodSpec{NodeSelector: map[string]string{v1alpha1.LabelPeer: "cloud"}}}
-	if got := SelectedPeer(pod); got != "cloud" {
-		t.Errorf("user's selector: %q", got)
-	}
-	pod.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration shop/go keeps 50% of deployment/web in cloud: this one goes to cloud"}
-	if got := SelectedPeer(pod); got != "" {
-		t.Errorf("Spillway's selector: %q", got)
-	}
-}

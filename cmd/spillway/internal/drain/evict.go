@@ -17,6 +17,8 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/internal/evacuation"
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 )
 
@@ -24,6 +26,9 @@ const (
 	// evictionRetryDelay is the delay before an eviction that a PodDisruptionBudget blocked is retried. It is shorter
 	// than the 5 s of kubectl drain, because such a request is cheap for the API server.
 	evictionRetryDelay = 2 * time.Second
+
+	// planInterval is how often the workloads are read to decide which pods may leave.
+	planInterval = time.Second
 
 	// retryCheckInterval is how often evictAll checks for evictions that are due for a retry.
 	retryCheckInterval = 500 * time.Millisecond
@@ -38,6 +43,7 @@ type evictionTracker struct {
 	retryAt   map[types.UID]time.Time
 	blockedBy map[types.UID]string // what blocks the eviction, for messages
 	exists    map[types.UID]bool
+	planAt    time.Time // when the last plan expires
 }
 
 func newEvictionTracker(pods []*corev1.Pod) *evictionTracker {
@@ -163,27 +169,74 @@ func (d *drainer) evictAll(ctx context.Context) (string, error) {
 			return console.Plural(d.gone, "pod") + " evicted", nil
 		}
 
-		for _, pod := range e.next(time.Now(), d.opts.maxConcurrent) {
-			if err := d.evict(ctx, e, pod); err != nil {
-				return "", err
-			}
+		if err := d.evictDue(ctx, e); err != nil {
+			return "", err
 		}
 		d.steps.Progress("%s", e.progress())
 	}
 }
 
+// evictDue evicts the pods that may leave now.
+func (d *drainer) evictDue(ctx context.Context, e *evictionTracker) error {
+	now := time.Now()
+	if !now.Before(e.planAt) && len(e.next(now, d.opts.maxConcurrent)) > 0 {
+		if err := d.holdPods(ctx, e); err != nil {
+			return err
+		}
+	}
+
+	for _, pod := range e.next(now, d.opts.maxConcurrent) {
+		if err := d.evict(ctx, e, pod); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// holdPods blocks the pods that their workloads cannot spare, until the next plan. All others are evicted, because a
+// drain skips no budget even with --force.
+func (d *drainer) holdPods(ctx context.Context, e *evictionTracker) error {
+	pods := slices.DeleteFunc(slices.Clone(e.all), func(pod *corev1.Pod) bool { return !e.exists[pod.UID] })
+	live := d.home.Read(ctx)
+	departure := evacuation.ReadDeparture(live, d.home.Kube, pods, d.home.Clock.Now())
+	switch {
+	case ctx.Err() != nil, pastDeadline(ctx):
+		return d.incompleteError(ctx, e.progress())
+	case live.Err() != nil:
+		return live.Err()
+	}
+
+	if d.opts.force { // otherwise checkSafe has found no stranded pod
+		departure.Force = true
+		departure.Stranded = func(pod *corev1.Pod) bool { return d.snapshot.strandedReason(pod) != "" }
+	}
+
+	_, held := removal.Vacate(departure)
+	e.planAt = time.Now().Add(planInterval)
+	for _, pod := range pods {
+		if held[pod.UID] == "" || e.evicting[pod.UID] || d.snapshot.usesDiscardedVolume(pod) {
+			continue
+		}
+
+		blocker := "replacements to become Ready"
+		if held[pod.UID] == removal.HoldStalled {
+			blocker = "replacements that cannot start, unless you use --force"
+		}
+		e.markBlocked(pod.UID, blocker, e.planAt)
+	}
+	return nil
+}
+
 // evict requests the eviction of one pod.
 func (d *drainer) evict(ctx context.Context, e *evictionTracker, pod *corev1.Pod) error {
-	err := eviction.Evict(ctx, d.home.Kube, pod, metav1.NewUIDPreconditions(string(pod.UID)))
+	err := eviction.Remove(ctx, d.home.Kube, removal.Step{Pod: pod, Method: removal.Evict})
 	switch {
-	// a conflict means that the pod was replaced; the watch reports the deletion
-	case err == nil, apierrors.IsNotFound(err), apierrors.IsConflict(err):
+	case err == nil:
 		d.steps.Changed = true
 		e.markEvicted(pod.UID)
-	// a terminating namespace accepts no evictions, but its pods are deleted anyway
-	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
+	case eviction.IsObsolete(err): // the watch reports the deletion
 		e.markEvicted(pod.UID)
-	case apierrors.IsTooManyRequests(err):
+	case eviction.IsBlocked(err):
 		e.markBlocked(pod.UID, "budget "+d.snapshot.budgetNames(pod), time.Now().Add(evictionRetryDelay))
 	case apierrors.IsInternalError(err): // the API server refuses to evict a pod that several budgets select
 		e.markBlocked(pod.UID, "a fix of budget "+d.snapshot.budgetNames(pod)+" ("+cluster.StatusMessage(err)+")",

@@ -13,13 +13,11 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
-	"github.com/spillway-dev/spillway/internal/rules/fit"
-	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/evacuation"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
-	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
 
 // snapshot is the input of planDrain. Objects that the user may not read are missing.
@@ -99,64 +97,10 @@ func planDrain(snap snapshot) drainPlan {
 	return p
 }
 
-// strandedReason returns why the replacement of pod could only run in the drained peer, or "" if it could run
-// elsewhere. It does not consider what other pods use.
+// strandedReason returns why the replacement of pod could only run in the drained peer, or "".
 func (snap snapshot) strandedReason(pod *corev1.Pod) string {
-	if SelectedPeer(pod) == snap.peer {
-		return "its node selector requires that peer"
-	}
-
 	ns := snap.namespaces[pod.Namespace]
-	next := policy.Replacement(pod)
-	var schedulable []policy.VirtualNode
-	var atHome, inPeer string // the obstacles of the first nodes that the rules allow
-	for _, node := range snap.nodes {
-		peer := node.Labels[v1alpha1.LabelPeer]
-		if peer == snap.peer {
-			continue
-		}
-
-		switch o := ns.policies.Check(ns.object, next, node); {
-		case o.Cause == fit.None:
-			return ""
-		case peer == "":
-			atHome = cmp.Or(atHome, o.Describe("node "+node.Name))
-		case o.Cause == fit.Policy:
-			schedulable = append(schedulable, policy.VirtualNode{Peer: peer, Labels: node.Labels})
-		case !node.Spec.Unschedulable:
-			inPeer = cmp.Or(inPeer, o.Describe(nodepool.PlaceName(node)))
-		}
-	}
-
-	switch o := ns.policies.Check(ns.object, next, nil); {
-	case o.Cause == fit.None && atHome == "": // home has no nodes now, so an autoscaler adds them
-		return ""
-	case o.Cause == fit.None:
-		return "it fits no node at home: " + atHome
-	case o.Cause == fit.Migration:
-		if c, _ := ns.policies.MigrationPlacement(pod); c.Place == snap.peer {
-			return fmt.Sprintf("the Migration %s keeps its pods there", c.Migration.Name)
-		}
-		return o.Message
-	case o.Cause != fit.Policy || !ns.policies.PeersOnly(next):
-		return o.Message
-	}
-
-	name := ns.policies.For(pod.Labels).Name
-	reason := fmt.Sprintf("the OffloadPolicy %s allows its pods neither at home nor in another schedulable peer", name)
-	if why := cmp.Or(ns.policies.ExcludedFrom(name, schedulable), inPeer); why != "" {
-		reason += "; " + why
-	}
-	return reason
-}
-
-// SelectedPeer returns the peer that the pod's own node selector requires, or "". It ignores pods that Spillway placed:
-// their selector may be Spillway's, and a replacement would not have it.
-func SelectedPeer(pod *corev1.Pod) string {
-	if migration.Placed(pod) {
-		return ""
-	}
-	return pod.Spec.NodeSelector[v1alpha1.LabelPeer]
+	return evacuation.Places{Peer: snap.peer, Nodes: snap.nodes, Namespace: ns.object, Policies: ns.policies}.WhyStranded(pod)
 }
 
 // lines returns the plan as text.

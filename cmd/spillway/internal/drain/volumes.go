@@ -34,7 +34,12 @@ func (d *drainer) guardVolumes(ctx context.Context) error {
 // usesDiscardedVolume reports whether pod is a mover or mounts one of the volumes that the user has chosen to leave
 // behind.
 func (snap snapshot) usesDiscardedVolume(pod *corev1.Pod) bool {
-	return slices.ContainsFunc(snap.discarded, func(b transfers.Blocker) bool {
+	return UsesVolume(pod, snap.discarded)
+}
+
+// UsesVolume reports whether pod mounts one of the transferred volumes, or is a mover while one is in transfer.
+func UsesVolume(pod *corev1.Pod, volumes []transfers.Blocker) bool {
+	return slices.ContainsFunc(volumes, func(b transfers.Blocker) bool {
 		return (b.State == transfers.InTransfer && pod.Labels[v1alpha1.LabelVolumeTransfer] != "") ||
 			slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
 				return v.PersistentVolumeClaim != nil && pod.Namespace+"/"+v.PersistentVolumeClaim.ClaimName == b.Name
