@@ -1,68 +1,19 @@
 package reflector
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
-	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/internal/pods"
 	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
-
-// A pod whose twin is drained and stays unschedulable is evicted at home after the timeout. A bare pod stays.
-func TestPair_DisplacedPodIsEvicted(t *testing.T) {
-	for name, row := range map[string]struct {
-		change func(*corev1.Pod)
-		want   []string
-	}{
-		"a pod of a ReplicaSet":    {OwnedByReplicaSet, []string{"create pods/eviction shop/web"}},
-		"a pod without controller": {func(*corev1.Pod) {}, nil},
-	} {
-		t.Run(name, func(t *testing.T) {
-			evicts := func(env *testEnv) {
-				env.home.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
-					return a.GetSubresource() == "eviction", nil, nil // keep the pod; the test checks only the request
-				})
-			}
-
-			local := LocalPod(Running, row.change)
-			runPair(t, objs(local), objs(TwinOf(LocalPod(), Running)), evicts, func(env *testEnv) {
-				env.remove(env.peer, "pods", "shop-1f2e", "web")
-				env.settle()
-				env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){Unschedulable}))
-				env.settle()
-				env.writes(env.home)
-				env.writes(env.peer)
-				env.advance(pods.RescheduleTimeout - 5*time.Second)
-				env.expectWrites("before the timeout", nil, nil)
-				env.advance(6 * time.Second)
-
-				evictions := env.writes(env.home)
-				if len(evictions) > 1 {
-					evictions = evictions[:1] // the eviction is repeated until the pod is gone
-				}
-				if strings.Join(evictions, ",") != strings.Join(row.want, ",") {
-					env.Errorf("writes at home %v, want %v", evictions, row.want)
-				}
-				if c := translate.Condition(env.localPod().Status.Conditions, "spillway.dev/Offloaded"); c == nil ||
-					!strings.Contains(c.Message, "no capacity") {
-					env.Errorf("the pod does not say why it waits: %v", c)
-				}
-			})
-		})
-	}
-}
 
 // PodDisruptionBudgets do not delay the deletion of such a pod.
 func TestPair_NodeTainted(t *testing.T) {
@@ -82,65 +33,83 @@ func TestPair_NodeTainted(t *testing.T) {
 	})
 }
 
-// A pod that the provider's admission forbids is evicted, and its template is kept off the node. A pod that can run
-// nowhere else stays and reports the reason.
-func TestPair_PermanentRejection(t *testing.T) {
-	template := func(pod *corev1.Pod) { pod.Labels = map[string]string{"pod-template-hash": "abc"} }
-	pinned := func(pod *corev1.Pod) { pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: "west"} }
-	job := func(pod *corev1.Pod) { pod.OwnerReferences[0].Kind = "Job" }
+// A pod whose twin is drained and stays unschedulable waits until the placer takes it back.
+func TestPair_DisplacedPod(t *testing.T) {
+	runPair(t, objs(LocalPod(Running, OwnedByReplicaSet)), objs(TwinOf(LocalPod(), Running)), nil, func(env *testEnv) {
+		env.remove(env.peer, "pods", "shop-1f2e", "web")
+		env.settle()
+		env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){Unschedulable}))
+		env.settle()
+		env.writes(env.home)
+		env.writes(env.peer)
+
+		env.advance(5 * time.Minute)
+		env.expectWrites("without a take-back", nil, nil)
+		if got := offloadedReason(env.localPod()); got != v1alpha1.ReasonTwinUnschedulable {
+			t.Errorf("the pod waits with the reason %q", got)
+		}
+
+		env.requestTakeBack()
+		env.advance(5 * time.Second)
+		env.expectWrites("taken back", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
+		env.expectEvent("PlaceLost", "home has capacity")
+	})
+}
+
+// A pod that the provider refuses stays and shows the message, because only the placer knows whether it fits elsewhere.
+// Once it is taken back, a permanent rejection keeps its template off the node for longer than a quota does.
+func TestPair_RefusedPod(t *testing.T) {
 	for name, row := range map[string]struct {
-		pod          *corev1.Pod
-		message      string
-		wantRejected bool
-		wantEvicted  bool
+		message, event string
+		keptOff        time.Duration
 	}{
-		"by pod security": {LocalPod(OwnedByReplicaSet, template),
-			`violates PodSecurity "baseline:latest": host namespaces`, true, true},
-		"and a Job controls it": {LocalPod(OwnedByReplicaSet, template, job),
-			`violates PodSecurity "baseline:latest": host namespaces`, true, false},
-		"by a quota": {LocalPod(OwnedByReplicaSet, template), "exceeded quota: spillway", false, false},
-		"and is for this peer": {LocalPod(OwnedByReplicaSet, template, pinned),
-			`violates PodSecurity "baseline:latest": host namespaces`, false, false},
-		"and it has no controller": {LocalPod(template), `violates PodSecurity "baseline:latest": host namespaces`, false, false},
+		"by pod security": {`violates PodSecurity "baseline:latest": host namespaces`, "RefusedForGood", pods.RejectionTTL},
+		"by a quota":      {"exceeded quota: spillway", "TakenBack", pods.TakeBackTTL},
 	} {
 		t.Run(name, func(t *testing.T) {
-			evicted := false
-			refuses := func(env *testEnv) {
-				env.peer.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
-					return true, nil, apierrors.NewForbidden(schema.GroupResource{Resource: "pods"}, "web", errors.New(row.message))
-				})
-				env.home.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
-					evicted = evicted || a.GetSubresource() == "eviction"
-					return a.GetSubresource() == "eviction", nil, nil
-				})
-			}
-
-			runPair(t, objs(row.pod), nil, refuses, func(env *testEnv) {
-				if c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded); c == nil ||
-					!strings.Contains(c.Message, row.message) {
+			local := LocalPod(OwnedByReplicaSet)
+			local.Labels = map[string]string{"pod-template-hash": "abc"}
+			runPair(t, objs(local), nil, func(env *testEnv) { refuseTwins(env, row.message) }, func(env *testEnv) {
+				env.writes(env.home)
+				env.advance(5 * time.Minute)
+				if writes := env.writes(env.home); len(writes) > 0 {
+					t.Errorf("writes at home without a take-back: %v", writes)
+				}
+				if c := podstatus.Condition(env.localPod(), v1alpha1.PodConditionOffloaded); c == nil || !strings.Contains(c.Message, row.message) {
 					t.Errorf("unexpected condition %v", c)
 				}
-				if rejected, _ := env.pair.home.RejectedTemplates("far"); len(rejected) > 0 {
-					t.Errorf("template rejected after one refusal, which may be transient: %v", rejected)
-				}
+				env.expectKeptOff("without a take-back", 0)
 
-				env.advance(core.RejectedRetryInterval)
-				rejected, _ := env.pair.home.RejectedTemplates("far")
-				if row.wantRejected != (len(rejected) == 1 &&
-					rejected[0] == Template{Namespace: "shop", Label: "pod-template-hash", Value: "abc"}) {
-					t.Errorf("rejected templates: %v", rejected)
-				}
-
-				env.advance(2 * pods.RescheduleTimeout)
-				if evicted != row.wantEvicted {
-					t.Errorf("evicted: %v", evicted)
-				}
-
-				env.advance(pods.RejectionTTL)
-				if rejected, _ := env.pair.home.RejectedTemplates("far"); !row.wantRejected && len(rejected) > 0 {
-					t.Errorf("still rejected: %v", rejected)
-				}
+				env.requestTakeBack()
+				env.advance(row.keptOff - 10*time.Second)
+				env.expectEvent(row.event, "home has capacity")
+				env.expectKeptOff("after the take-back", 1)
+				env.advance(20 * time.Second)
+				env.expectKeptOff("in the end", 0)
 			})
 		})
 	}
+}
+
+func (env *testEnv) expectKeptOff(when string, want int) {
+	if templates, _ := env.pair.home.RejectedTemplates("far"); len(templates) != want {
+		env.Errorf("%s, these templates are kept off the node: %v, want %d", when, templates, want)
+	}
+}
+
+// A namespace that may no longer use a peer has no tenant namespace there.
+func TestPair_TakeBackWithoutTenantNamespace(t *testing.T) {
+	runPair(t, nil, nil, failOnCountedDeletion, func(env *testEnv) {
+		env.setState(func(s *State) { s.Namespaces = map[string]string{} })
+		env.settle()
+		local := LocalPod(OwnedByJob)
+		local.Status.Conditions = []corev1.PodCondition{
+			{Type: v1alpha1.PodConditionOffloaded, Status: corev1.ConditionFalse, Reason: removal.ReasonNotAllowed},
+		}
+		env.add(local)
+
+		env.requestTakeBack()
+		env.advance(5 * time.Second)
+		env.expectWrites("taken back", []string{"patch pods shop/web", "delete pods shop/web"}, nil)
+	})
 }

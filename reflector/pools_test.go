@@ -23,7 +23,6 @@ import (
 	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
-	"github.com/spillway-dev/spillway/reflector/internal/pods"
 	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -89,16 +88,6 @@ func offloadedReason(pod *corev1.Pod) string {
 		return c.Reason
 	}
 	return ""
-}
-
-// recordEvictions accepts evictions without removing the pod, and returns whether there was one.
-func recordEvictions(env *testEnv) *atomic.Bool {
-	var evicted atomic.Bool
-	env.home.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
-		evicted.CompareAndSwap(false, a.GetSubresource() == "eviction")
-		return a.GetSubresource() == "eviction", nil, nil
-	})
-	return &evicted
 }
 
 // Adding a pool writes nothing. Its pods get twins with its terms.
@@ -216,32 +205,30 @@ func TestPair_DropNode(t *testing.T) {
 }
 
 func TestPair_RemovedPool(t *testing.T) {
-	for name, row := range map[string]struct {
-		local       *corev1.Pod
-		atPeer      []runtime.Object
-		wantReason  string
-		wantEvicted bool
-	}{
-		"a running pod keeps its twin": {LocalPod(onGPUNode, OwnedByReplicaSet, Running),
-			objs(TwinOf(LocalPod(), twinOnGPUNode, Running)), "", false},
-		"a new pod is evicted": {LocalPod(onGPUNode, OwnedByReplicaSet), nil, core.ReasonPoolRemoved, true},
-		"a new bare pod waits": {LocalPod(onGPUNode), nil, core.ReasonPoolRemoved, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			var evicted *atomic.Bool
-			prepare := func(env *testEnv) {
-				withGPUPool(Pool{Removed: true})(env)
-				evicted = recordEvictions(env)
+	t.Run("a running pod keeps its twin", func(t *testing.T) {
+		local := LocalPod(onGPUNode, OwnedByReplicaSet, Running)
+		runPair(t, objs(local), objs(TwinOf(LocalPod(), twinOnGPUNode, Running)), withGPUPool(Pool{Removed: true}), func(env *testEnv) {
+			env.advance(time.Minute)
+			env.expectPeerWrites("in a removed pool")
+			if got := offloadedReason(env.localPod()); got != "" {
+				t.Errorf("reason %q", got)
 			}
-			runPair(t, objs(row.local), row.atPeer, prepare, func(env *testEnv) {
-				env.advance(pods.RescheduleTimeout)
-				env.expectPeerWrites("in a removed pool")
-				if got := offloadedReason(env.localPod()); got != row.wantReason || evicted.Load() != row.wantEvicted {
-					t.Errorf("reason %q, evicted: %v", got, evicted.Load())
-				}
-			})
 		})
-	}
+	})
+
+	t.Run("a new pod waits until it is taken back", func(t *testing.T) {
+		runPair(t, objs(LocalPod(onGPUNode, OwnedByReplicaSet)), nil, withGPUPool(Pool{Removed: true}), func(env *testEnv) {
+			env.advance(time.Minute)
+			env.expectPeerWrites("in a removed pool")
+			if got := offloadedReason(env.localPod()); got != core.ReasonPoolRemoved {
+				t.Errorf("reason %q", got)
+			}
+
+			env.requestTakeBack()
+			env.advance(5 * time.Second)
+			env.expectEvent(core.ReasonPoolRemoved, "home has capacity")
+		})
+	})
 }
 
 func TestPair_PoolIsOfferedAgain(t *testing.T) {
@@ -252,28 +239,6 @@ func TestPair_PoolIsOfferedAgain(t *testing.T) {
 	})
 }
 
-// A displaced pod waits for the node that an autoscaler adds for it.
-func TestPair_DisplacedPodWaitsForGrowth(t *testing.T) {
-	var evicted *atomic.Bool
-	prepare := func(env *testEnv) {
-		withGPUPool(Pool{StartsWithin: 5 * time.Minute})(env)
-		evicted = recordEvictions(env)
-	}
-	twin := TwinOf(LocalPod(), twinOnGPUNode, Unschedulable)
-	twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
-
-	runPair(t, objs(LocalPod(onGPUNode, OwnedByReplicaSet)), objs(twin), prepare, func(env *testEnv) {
-		env.advance(5 * time.Minute)
-		if evicted.Load() {
-			t.Error("evicted before startsWithin")
-		}
-		env.advance(pods.RescheduleTimeout)
-		if !evicted.Load() {
-			t.Error("not evicted")
-		}
-	})
-}
-
 // refuseTwins makes the peer reject pods with a message.
 func refuseTwins(env *testEnv, message string) {
 	env.peer.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
@@ -281,28 +246,19 @@ func refuseTwins(env *testEnv, message string) {
 	})
 }
 
-// A template is kept off the node that rejects it. A size requirement does not tie a pod to its peer.
+// A template is kept off the node that rejects it.
 func TestPair_RejectionByNode(t *testing.T) {
 	local := LocalPod(onGPUNode, OwnedByReplicaSet)
 	local.Labels = map[string]string{"pod-template-hash": "abc"}
-	required := append(nodepool.SizeRequirements(corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("2")}),
-		corev1.NodeSelectorRequirement{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpExists})
-	local.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
-		RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
-			NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: required}},
-		},
-	}}
-
 	prepare := func(env *testEnv) {
 		withGPUPool(Pool{})(env)
-		recordEvictions(env)
 		refuseTwins(env, "denied by policy")
-		env.pair.home.Attach(PairConfig{Node: "other", Peer: "east"})
 	}
 
 	runPair(t, objs(local), nil, prepare, func(env *testEnv) {
 		env.advance(core.RejectedRetryInterval)
 		env.expectEvent(v1alpha1.ReasonTwinRefused, gpuNode+": ")
+		env.requestTakeBack()
 		own, _ := env.pair.home.RejectedTemplates(gpuNode)
 		first, _ := env.pair.home.RejectedTemplates("far")
 		if len(own) != 1 || len(first) != 0 {

@@ -111,7 +111,9 @@ func TestPair_JobLeavesRemovedPool(t *testing.T) {
 	}
 	runPair(t, objs(LocalPod(OwnedByJob, onGPUNode)), nil, prepare, func(env *testEnv) {
 		env.advance(time.Minute)
-		env.expectEvent("TakenBack", "no longer offered")
+		env.requestTakeBack()
+		env.advance(5 * time.Second)
+		env.expectEvent("TakenBack", "home has capacity")
 		if _, exists := env.pair.Pod("shop", "web"); exists {
 			t.Error("the pod still exists")
 		}

@@ -25,6 +25,7 @@ func newPlacer(cfg peering.Config, controller *peering.Controller, nodes *provid
 		Unsteered: noWebhookMessage, Borrows: controller.Borrows, Transfers: has.transfers,
 		Client: cfg.Client, REST: cfg.REST, Policies: cfg.Policies, Events: events, Log: cfg.Log,
 		OnVolumeChange: cfg.Policies.OnVolumeChange, Storage: cfg.Policies.Storage(),
+		Remote: nodes, Misfit: cfg.Policies.Misfit,
 		NamespaceLabels: func(name string) map[string]string {
 			if ns, ok := nodes.Namespace(name); ok {
 				return ns.Labels

@@ -30,6 +30,7 @@ func components() []component {
 			"internal/runtime/eviction", "internal/runtime/httpserver", "internal/state", "internal/version", "peering/clusterset",
 			"peering/podnet", "peering/policy", "peering/v1alpha1", "provider/placement", "provider/placement/migration",
 			"reflector/translate", "tunnel/report",
+			"internal/evacuation", "internal/rules/removal",
 		}, "the CLI only reads and writes API objects, so that everything works without it"},
 		{"cmd/spillway/cluster", []string{
 			"cmd/spillway/console", "internal/rules/nodestatus", "internal/rules/podstatus", "internal/state", "internal/version",
@@ -74,6 +75,10 @@ func components() []component {
 			"meter counts cost, and is given the changes of pods and Peerings"},
 		{"internal/runtime/eviction", []string{"internal/rules/removal"}, library},
 		{"internal/rules/removal", []string{"internal/rules/podstatus"}, "removal is pure: the controller and the CLI share it"},
+		{"internal/evacuation", []string{
+			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/removal", "internal/runtime/eviction",
+			"internal/state", "peering/policy", "peering/v1alpha1", "provider/placement", "provider/placement/migration",
+		}, "evacuation empties the virtual nodes of a peer: the controller and the CLI share it"},
 		{"internal/runtime/exposition", nil, library},
 		{"internal/runtime/fairqueue", []string{"internal/runtime/metrics"}, library},
 		{"internal/network/firewall", nil, library},
@@ -158,6 +163,7 @@ func components() []component {
 			"peering/clusterset", "peering/exchange", "peering/internal/credential", "peering/internal/netcontroller", "peering/link",
 			"peering/network", "peering/offload", "peering/podnet", "peering/policy", "peering/tenant", "peering/v1alpha1",
 			"reflector/translate",
+			"internal/evacuation", "internal/runtime/serverclock",
 		}, "peering reconciles Peerings and does not manage nodes, pods or the tunnel"},
 		{"peering/clusterset", []string{"peering/v1alpha1"},
 			"clusterset is pure: it merges the exports of several clusters"},
@@ -184,7 +190,7 @@ func components() []component {
 			"network is pure: it computes aliases and keys from the CIDRs of both clusters"},
 		{"peering/offload", []string{
 			"internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/residency",
-			"internal/rules/volumes", "internal/runtime/eviction", "internal/runtime/informer", "internal/runtime/loop",
+			"internal/rules/volumes", "internal/runtime/informer", "internal/runtime/loop",
 			"internal/runtime/statuspatch", "internal/state", "internal/state/cached", "peering/policy", "peering/v1alpha1",
 		}, "offload reconciles policies and knows a peer only by the labels of its virtual node"},
 		{"peering/podnet", []string{
@@ -193,6 +199,7 @@ func components() []component {
 		{"peering/policy", []string{
 			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podaffinity", "internal/rules/residency",
 			"internal/rules/volumes", "peering/v1alpha1", "reflector/translate",
+			"internal/rules/podstatus",
 		}, "policy is pure: it evaluates OffloadPolicies for a pod"},
 		{"peering/ready", []string{"internal/runtime/informer", "peering/clusterset", "peering/v1alpha1"},
 			"ready reports which Services have ready endpoints; the caller serves the result"},
@@ -206,6 +213,7 @@ func components() []component {
 			"internal/network/address", "internal/network/proxydial", "internal/rules/nodepool", "internal/rules/podstatus",
 			"internal/rules/portability", "internal/rules/residency", "internal/runtime/exposition", "internal/runtime/httpserver",
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "peering/v1alpha1", "reflector",
+			"internal/rules/removal", "internal/runtime/eviction",
 		}, "provider manages virtual nodes and leaves twins to reflector"},
 		{"provider/logs", []string{
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "reflector",
@@ -214,6 +222,7 @@ func components() []component {
 		{"provider/placement", []string{
 			"internal/rules/autoscaler", "internal/rules/fit", "internal/rules/nodepool", "internal/rules/nodestatus",
 			"internal/rules/podaffinity", "internal/rules/podstatus", "internal/rules/volumes", "peering/v1alpha1",
+			"internal/rules/removal",
 		}, "placement is pure: it decides where pods run"},
 		{"provider/placement/migration", []string{
 			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/nodestatus", "internal/rules/podstatus",
@@ -226,11 +235,13 @@ func components() []component {
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "internal/runtime/statuspatch",
 			"internal/state", "peering/policy", "peering/v1alpha1", "provider/placement", "provider/placement/migration",
 			"reflector/translate",
+			"internal/rules/removal",
 		}, "placer applies placement decisions and does not access peers"},
 		{"reflector", []string{
 			"internal/rules/residency", "peering/v1alpha1", "reflector/internal/core", "reflector/internal/events",
 			"reflector/internal/inventory", "reflector/internal/objects", "reflector/internal/pods",
 			"reflector/internal/volumes", "reflector/translate",
+			"internal/rules/removal", "internal/runtime/eviction",
 		}, "reflector syncs twins and does not decide where pods run"},
 		{"reflector/internal/copier", []string{
 			"internal/runtime/informer", "internal/rules/residency", "peering/v1alpha1", "reflector/internal/core",
@@ -240,6 +251,7 @@ func components() []component {
 			"internal/network/address", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/residency",
 			"internal/runtime/fairqueue", "internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics",
 			"peering/v1alpha1", "reflector/translate",
+			"internal/rules/removal",
 		}, "core has the state that the loops share, and imports no loop"},
 		{"reflector/internal/events", []string{
 			"internal/rules/autoscaler", "internal/runtime/informer", "internal/runtime/loop", "reflector/internal/core",
@@ -256,6 +268,7 @@ func components() []component {
 			"internal/runtime/eviction", "internal/runtime/informer", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/residency",
 			"internal/runtime/serverclock", "internal/runtime/tracing", "peering/v1alpha1", "reflector/internal/core",
 			"reflector/translate",
+			"internal/rules/removal",
 		}, "a reflector loop imports the core, and never another loop"},
 		{"reflector/internal/volumes", []string{
 			"internal/runtime/informer", "internal/rules/residency", "internal/runtime/serverclock", "internal/rules/volumes", "peering/v1alpha1",

@@ -18,7 +18,6 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
-	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/internal/runtime/statuspatch"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -27,8 +26,6 @@ import (
 const (
 	// statusInterval is how often policies are reconciled, in addition to when one changes.
 	statusInterval = 5 * time.Second
-	// evictionDivisor limits evictions: at most one in this many of a policy's remote pods terminates at a time.
-	evictionDivisor = 10
 )
 
 // RemotePods lists the pods of this cluster that run in peers.
@@ -48,22 +45,16 @@ type ControllerConfig struct {
 	Log      *zap.Logger
 }
 
-// Controller writes the status of OffloadPolicies, and evicts pods that violate a policy whose spec.misfits is Evict.
+// Controller writes the status of OffloadPolicies. Package placer moves the pods that violate them.
 type Controller struct {
 	cfg      ControllerConfig
-	changed  chan struct{} // signals a policy change
-	changes  recentChanges
+	changed  chan struct{}    // signals a policy change
 	accounts *serviceAccounts // set by Run
 }
 
 // NewController returns a Controller. It does nothing until Run is called.
 func NewController(cfg ControllerConfig) *Controller {
 	return &Controller{cfg: cfg, changed: make(chan struct{}, 1)}
-}
-
-func (c *Controller) enqueue(namespace string) {
-	c.changes.record(namespace, time.Now())
-	loop.Trigger(c.changed)
 }
 
 // Run reconciles policies and reports unreadable objects until ctx is done.
@@ -81,12 +72,9 @@ func (c *Controller) Run(ctx context.Context) {
 	c.accounts = newServiceAccounts(c.cfg.Client)
 	wg.Go(func() { c.accounts.run(ctx) })
 	wg.Go(func() { c.reportKept(ctx, reporter.providerNames) })
-	defer c.cfg.Policies.Notify(c.enqueue)()
+	defer c.cfg.Policies.Notify(func(string) { loop.Trigger(c.changed) })()
 
-	for namespace := range c.cfg.Policies.Governed() { // policies may have changed while no controller ran
-		c.enqueue(namespace)
-	}
-
+	loop.Trigger(c.changed) // policies may have changed while no controller ran
 	ticker := time.NewTicker(statusInterval)
 	defer ticker.Stop()
 
@@ -99,12 +87,11 @@ func (c *Controller) Run(ctx context.Context) {
 		}
 		reporter.reportAll(ctx)
 		c.reconcile(ctx, reporter.providerNames())
-		c.evictOutdatedPods(ctx)
 	}
 }
 
-// reconcile updates the status of every readable policy and evicts its violating pods. The pods of an unreadable policy
-// are left alone. peers are the existing peers, or nil if they are not known yet.
+// reconcile updates the status of every readable policy. peers are the existing peers,
+// or nil if they are not known yet.
 func (c *Controller) reconcile(ctx context.Context, peers []string) {
 	policies := c.cfg.Policies.all()
 	if !c.cfg.Policies.Synced() || len(policies) == 0 {
@@ -133,9 +120,6 @@ func (c *Controller) reconcile(ctx context.Context, peers []string) {
 		if err := c.patchStatus(ctx, p, status); err != nil {
 			c.cfg.Log.Warn("OffloadPolicy status not updated", zap.String("namespace", p.Namespace),
 				zap.String("name", p.Name), zap.Error(err))
-		}
-		if p.Spec.Misfits == v1alpha1.MisfitsEvict {
-			c.evict(ctx, result)
 		}
 	}
 }
@@ -197,7 +181,8 @@ func (e evaluation) status(p *v1alpha1.OffloadPolicy, problem string, peers []st
 		fits.Message = fmt.Sprintf("%d of %d pods run where this policy does not allow them: set spec.misfits to Evict to move them, or delete them",
 			len(e.violations), e.total)
 		if p.Spec.Misfits == v1alpha1.MisfitsEvict {
-			fits.Message = fmt.Sprintf("%d of %d pods run where this policy does not allow them, and are being moved",
+			fits.Message = fmt.Sprintf("%d of %d pods run where this policy does not allow them, and are being moved "+
+				"as far as other places can take them and their workloads stay available; pods of Jobs finish first",
 				len(e.violations), e.total)
 		}
 	}
@@ -217,33 +202,4 @@ func (c *Controller) patchStatus(ctx context.Context, p *v1alpha1.OffloadPolicy,
 		return nil // retried in the next reconcile
 	}
 	return err
-}
-
-// evict evicts violating pods, up to the limit of evictionDivisor. An eviction that a PodDisruptionBudget blocks is
-// retried in the next reconcile.
-func (c *Controller) evict(ctx context.Context, e evaluation) {
-	budget := max(1, e.total/evictionDivisor)
-	for _, v := range e.violations {
-		if v.pod.DeletionTimestamp != nil {
-			budget--
-		}
-	}
-
-	for _, v := range e.violations {
-		if budget <= 0 {
-			return
-		}
-		if v.pod.DeletionTimestamp != nil {
-			continue
-		}
-
-		err := eviction.Evict(ctx, c.cfg.Client, v.pod, metav1.NewUIDPreconditions(string(v.pod.UID)))
-		switch {
-		case err == nil:
-			budget--
-		case apierrors.IsNotFound(err), apierrors.IsConflict(err), apierrors.IsTooManyRequests(err):
-		default:
-			c.cfg.Log.Warn("pod not evicted", zap.String("namespace", v.pod.Namespace), zap.String("name", v.pod.Name), zap.Error(err))
-		}
-	}
 }

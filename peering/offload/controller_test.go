@@ -74,6 +74,9 @@ func TestEvaluate_NeedsKnownLabels(t *testing.T) {
 			if e := m.evaluate(p, shop, []*corev1.Pod{pod}); e.total != 1 || len(e.violations) != row.want {
 				t.Errorf("%d pods, %d violations, want %d", e.total, len(e.violations), row.want)
 			}
+			if why := policies.Misfit(shop, pod); (why != "") != (row.want > 0) {
+				t.Errorf("Misfit returns %q", why)
+			}
 		})
 	}
 }

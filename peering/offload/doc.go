@@ -1,6 +1,5 @@
 // Package offload watches the OffloadPolicies and Migrations of this cluster. It answers queries about pods and
-// namespaces from its caches, writes the status of policies, and evicts pods that violate a policy if the policy asks
-// for that.
+// namespaces from its caches, and writes the status of policies.
 //
 // Package policy implements the rules. This package knows a peer only by the labels of its virtual node.
 //

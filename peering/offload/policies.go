@@ -216,6 +216,23 @@ func (p *Policies) evaluate(namespace *corev1.Namespace, pod *corev1.Pod, node s
 	return set.Evaluate(namespace, pod, vnode.VirtualNode), vnode.labelsKnown && valid
 }
 
+// Misfit returns why a pod must leave its virtual node because its policy has misfits: Evict, or "". The pods of an
+// unreadable policy stay.
+func (p *Policies) Misfit(namespace *corev1.Namespace, pod *corev1.Pod) string {
+	p.mu.RLock()
+	governing := p.sets[namespace.Name].For(pod.Labels)
+	p.mu.RUnlock()
+	if governing == nil || governing.Spec.Misfits != v1alpha1.MisfitsEvict || v1alpha1.Unreadable(governing, "") != "" {
+		return ""
+	}
+
+	verdict, certain := p.evaluate(namespace, pod, pod.Spec.NodeName)
+	if !certain || verdict.Policy != governing.Name {
+		return ""
+	}
+	return verdict.Refusal
+}
+
 // Grant returns what a namespace allows towards the peer of a virtual node. It reads the data residency rule from the
 // given namespace.
 func (p *Policies) Grant(ns *corev1.Namespace, node string) residency.Grant {

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -14,14 +15,14 @@ import (
 // webhook's cache lags, and API timestamps have a resolution of one second.
 const policyPropagationDelay = 2 * time.Second
 
-// Outdated reports whether an unscheduled pod has constraints from a policy that has since changed or no longer governs
-// it. Such constraints cannot be removed from a pod. A pod that no policy steered, or that a Migration governs, is
-// outdated only if the data residency rules have changed.
+// Outdated reports whether an unscheduled pod has constraints from a policy or a Migration that has since changed or no
+// longer governs it. Such constraints cannot be removed from a pod. A pod that nothing steered, or that a Migration
+// governs, is outdated only if the data residency rules have changed.
 func (s Set) Outdated(pod *corev1.Pod) bool {
 	if IsMover(pod) {
 		return false
 	}
-	if !hasAssignedNode(pod) && s.forPod(pod).restrictionsChanged(pod) {
+	if !hasAssignedNode(pod) && (s.forPod(pod).restrictionsChanged(pod) || s.LostMigration(pod)) {
 		return true
 	}
 
@@ -35,6 +36,41 @@ func (s Set) Outdated(pod *corev1.Pod) bool {
 		return true
 	}
 	return !pod.CreationTimestamp.After(r.lastModified().Add(policyPropagationDelay)) && !r.steersSame(pod)
+}
+
+// LostMigration reports whether an unscheduled pod is restricted to the place of a Migration that no longer exists. A
+// pod whose volumes decide its place is not, because its replacement would wait for the same one.
+func (s Set) LostMigration(pod *corev1.Pod) bool {
+	// The annotation is the only record of what has placed a pod.
+	placed := strings.HasPrefix(pod.Annotations[v1alpha1.AnnotationPlacement], v1alpha1.MigrationKind+" ")
+	if !placed || hasAssignedNode(pod) || s.unknown.Policies || s.Migration(pod) != nil {
+		return false
+	}
+	if v, follows := s.FollowsVolumes(pod); follows || v.Peer != "" {
+		return false
+	}
+
+	return pod.Spec.NodeSelector[v1alpha1.LabelPeer] != "" || slices.ContainsFunc(policyRequirements(pod), namesPeer)
+}
+
+// MissedPolicy reports whether an unschedulable pod was created without the policy that would now allow it in peers.
+// A policy with when: Burst needs no new pod, because the placer adds its tolerations later.
+func (s Set) MissedPolicy(pod *corev1.Pod) bool {
+	scheduled := podstatus.Condition(pod, corev1.PodScheduled)
+	if scheduled == nil || scheduled.Reason != corev1.PodReasonUnschedulable {
+		return false
+	}
+	if pod.Annotations[v1alpha1.AnnotationPolicy] != "" || slices.ContainsFunc(pod.Spec.Tolerations, toleratesAllPeers) {
+		return false
+	}
+
+	steered, _ := s.Steer(pod)
+	return steered.Policy != "" && s.For(pod.Labels).Spec.When != v1alpha1.OffloadBurst &&
+		slices.ContainsFunc(steered.Tolerations, toleratesAllPeers)
+}
+
+func namesPeer(term []corev1.NodeSelectorRequirement) bool {
+	return slices.ContainsFunc(term, func(e corev1.NodeSelectorRequirement) bool { return e.Key == v1alpha1.LabelPeer })
 }
 
 // lastModified returns the time of the last write to the policy, excluding its status.
@@ -64,10 +100,6 @@ func (r *rule) steersSame(pod *corev1.Pod) bool {
 	terms := policyRequirements(pod)
 	if len(wanted) > 0 {
 		return len(terms) > 0 && allEndWith(terms, wanted...)
-	}
-
-	namesPeer := func(term []corev1.NodeSelectorRequirement) bool {
-		return slices.ContainsFunc(term, func(e corev1.NodeSelectorRequirement) bool { return e.Key == v1alpha1.LabelPeer })
 	}
 
 	// A pod that may run anywhere has terms for both sides only to carry its size requirements.

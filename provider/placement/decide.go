@@ -34,6 +34,7 @@ func Decide(in Input) Outcome {
 	}
 
 	p.takeBack(p.reserveForPending())
+	p.relocate()
 	p.preempt()
 	p.comeHome()
 	p.out.History.Failing = p.failing
@@ -93,7 +94,7 @@ type candidatePod struct {
 
 	node         *node             // the node that the pod is bound to, or that this pass binds it to
 	reserved     *node             // the node on which a pod that was sent to a peer has capacity reserved
-	leaving      bool              // this pass takes it back or preempts it
+	leaving      bool              // this pass takes it back, relocates it or preempts it
 	antiAffinity podaffinity.Terms // cache of the required anti-affinity terms
 }
 

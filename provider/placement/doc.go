@@ -1,4 +1,4 @@
-// Package placement decides which pods overflow to which pool of a peer, are taken back or come home (Decide), and which
+// Package placement decides which pods overflow to which pool of a peer, are taken back or leave it (Decide), and which
 // pods of a workload move next (Next). It is pure: all input, including the time, is passed as arguments, and the order
 // of lists does not matter. Package placer collects the input and applies the decisions.
 //
@@ -50,7 +50,8 @@ type Pod struct {
 	// Migrating is true if a Migration places the pod. Its requests count, but the only decision made for it is Bind.
 	Migrating bool
 	// Steered is true if a policy or a Migration may send the pod to a peer, PeersOnly if its policy has when: Always.
-	// They are needed for pods that are not bound, and for those whose twin is pending.
+	// They are needed for pods that are not bound, and for those whose twin is pending, for which an open namespace
+	// is enough.
 	Steered, PeersOnly bool
 	// Group identifies, within its namespace, the pods that must run in one place; it is empty for a single pod. GroupSize
 	// is how many pods make the group complete, or -1 while that is unknown.
@@ -61,6 +62,18 @@ type Pod struct {
 	// Follows is true for a pending pod, bound or not, that Volumes alone places, because a transfer moves or has moved
 	// them. Its Policy is -1.
 	Follows bool
+	// Misfit is why the pod may no longer run in its peer, if its policy has misfits: Evict.
+	Misfit string
+	// Replacement is set for a pod that cannot stay on its virtual node: a misfit, a pod that GetsNoTwin, or one whose
+	// twin is pending in a place that is no longer allowed.
+	Replacement *Replacement
+}
+
+// Replacement is the pod that a controller would create under the current rules of its namespace.
+type Replacement struct {
+	Pod *corev1.Pod
+	// CanRun reports whether the pod can run on a virtual node that has capacity. A nil node stands for home.
+	CanRun func(*corev1.Node) bool
 }
 
 // Policy is an OffloadPolicy with when: Burst.
@@ -98,6 +111,8 @@ const (
 	Bind Action = "Bind"
 	// ComeHome moves a pod out of its peer, usually because home has capacity.
 	ComeHome Action = "ComeHome"
+	// Leave moves a misfit out of its peer, to any place that its policy allows.
+	Leave Action = "Leave"
 	// TakeBack deletes a pod whose twin is pending, so that its replacement can run elsewhere.
 	TakeBack Action = "TakeBack"
 	// Follow allows a pod where its volumes are: in Decision.Peer, or at home. A gated pod is also restricted to that place.
@@ -114,7 +129,7 @@ const (
 type Decision struct {
 	Pod    *corev1.Pod
 	Action Action
-	Peer   string // the destination (Overflow, Bind, Admit, Follow) or the source (ComeHome, TakeBack, Preempt)
+	Peer   string // the destination (Overflow, Bind, Admit, Follow) or the source (ComeHome, Leave, TakeBack, Preempt)
 	// Pool is the pool of that place, if its virtual node has v1alpha1.TaintPool.
 	Pool string
 	// Restrict is true if an Overflow must also select its destination, which is possible only for a gated pod.

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	schedulingcorev1 "k8s.io/component-helpers/scheduling/corev1"
 
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -26,7 +27,7 @@ func (p *pass) follow(c *candidatePod) {
 		}
 	case c.isMisplaced():
 		// A later pod has the constraints of its template, and so would its replacement.
-		if isRecreated(c.Pod.Pod) && !c.CreationTimestamp.After(v.Since) {
+		if removal.IsRecreated(c.Pod.Pod) && !c.CreationTimestamp.After(v.Since) {
 			p.decide(c, Replace, nil, ReasonFollowsVolume, "it was placed before its volume moved: "+v.Message)
 		} else if !bound {
 			p.decide(c, Wait, nil, ReasonPVCCannotFollow, "its node selector or affinity excludes its volume: "+v.String())

@@ -86,19 +86,8 @@ func (p *pass) movesByOwner(r *policyState) map[types.UID]*ownerMoves {
 	}
 
 	for _, c := range r.pods {
-		if c.location != atPeer || (!c.isTerminating() && !c.isReleased()) {
-			continue
-		}
-
-		t := movesOf(c)
-		t.leaving++
-		if c.isTerminating() && c.isReleased() {
-			continue // its replacement is Ready
-		}
-
-		t.gone = append(t.gone, c)
-		if left := c.leftAt(); t.since.IsZero() || left.Before(t.since) {
-			t.since = left
+		if c.location == atPeer && (c.isTerminating() || c.isReleased()) {
+			movesOf(c).addLeaving(c)
 		}
 	}
 
@@ -114,15 +103,30 @@ func (p *pass) movesByOwner(r *policyState) map[types.UID]*ownerMoves {
 
 		until := c.CreationTimestamp.Add(arrivalTimeout)
 		if (c.location == atHome || c.location == unscheduled) && !Ready(c.Pod.Pod) && p.in.Now.Before(until) {
-			t := movesOf(c)
-			t.arriving++
-			if t.until.IsZero() || until.Before(t.until) {
-				t.until = until
-			}
+			movesOf(c).addArriving(until)
 		}
 	}
 
 	return owners
+}
+
+func (t *ownerMoves) addLeaving(c *candidatePod) {
+	t.leaving++
+	if c.isTerminating() && c.isReleased() {
+		return // its replacement is Ready
+	}
+
+	t.gone = append(t.gone, c)
+	if left := c.leftAt(); t.since.IsZero() || left.Before(t.since) {
+		t.since = left
+	}
+}
+
+func (t *ownerMoves) addArriving(until time.Time) {
+	t.arriving++
+	if t.until.IsZero() || until.Before(t.until) {
+		t.until = until
+	}
 }
 
 // leftAt returns when a pod was released or deleted.
@@ -241,6 +245,9 @@ type returnPlanner struct {
 
 // consider brings a pod home if it is eligible and fits.
 func (h *returnPlanner) consider(c *candidatePod) {
+	if c.leaving && c.Replacement != nil {
+		return // relocate has decided
+	}
 	if c.Stays != "" {
 		h.blocked = c
 		return

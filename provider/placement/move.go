@@ -27,6 +27,8 @@ type Moving struct {
 	Why string `json:"why"`
 	// At is the time of the release.
 	At time.Time `json:"at"`
+	// Replicas is the size of the workload at that time, or zero if it is unknown.
+	Replicas int32 `json:"replicas,omitempty"`
 }
 
 // Member is a pod that a workload owns or that was released from it.
@@ -90,6 +92,9 @@ type Move struct {
 	Moving *Moving // for Release: the annotation to write
 	// Instead, for Restore, is the pod that the ReplicaSet should delete as surplus. It is nil if there is no surplus.
 	Instead *corev1.Pod
+	// Unwanted, for Evict, marks a released pod that its ReplicaSet would have deleted. It is deleted regardless of
+	// budgets, which may never allow an eviction after a workload has shrunk.
+	Unwanted bool
 	// Why is the message for the Event.
 	Why string
 }

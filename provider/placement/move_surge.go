@@ -124,10 +124,18 @@ func (v *moveView) evictReleased() []Move {
 			}
 			surplus--
 		}
-		moves = append(moves, Move{Kind: Evict, Pod: m.Pod, Why: "The pod is no longer needed. " + moveReason(m)})
+		moves = append(moves, Move{Kind: Evict, Pod: m.Pod, Unwanted: v.isUnwanted(m), Why: "The pod is no longer needed. " + moveReason(m)})
 	}
 
 	return moves
+}
+
+// isUnwanted reports whether a workload was scaled down, or rolled out to another template, since a pod was released.
+func (v *moveView) isUnwanted(m Member) bool {
+	moving := movingOf(m)
+	hash, uniform := v.templateHash()
+	rolledOut := uniform && hash != "" && moving.Hash != "" && hash != moving.Hash
+	return v.Replicas == 0 || v.Replicas < moving.Replicas || rolledOut
 }
 
 // startMoves starts moves up to the concurrency limit. A move has an outgoing pod until that pod is gone, and an
@@ -170,7 +178,7 @@ func (v *moveView) moveReadyPod(m Member) Move {
 		return Move{Kind: Evict, Pod: m.Pod, Why: v.desired.Why}
 	}
 
-	moving := &Moving{Hash: hash, To: v.desired.To, Why: v.desired.Why, At: v.now}
+	moving := &Moving{Hash: hash, To: v.desired.To, Why: v.desired.Why, At: v.now, Replicas: v.Replicas}
 	for _, owner := range m.OwnerReferences {
 		if owner.Controller != nil && *owner.Controller {
 			moving.Controller = owner.Name

@@ -217,7 +217,7 @@ func TestNext_StatefulSet(t *testing.T) {
 func TestNext_ReleaseAnnotation(t *testing.T) {
 	w := Workload{Kind: "Deployment", Replicas: 1, Members: parseMembers("a@home")}
 	moves, _ := Next(w, DesiredPlacement{To: "west", Count: 1, AtOnce: 1, Why: "Step 1."}, moveTime())
-	want := &Moving{Controller: "web-1a", Hash: "1a", To: "west", Why: "Step 1.", At: moveTime()}
+	want := &Moving{Controller: "web-1a", Hash: "1a", To: "west", Why: "Step 1.", At: moveTime(), Replicas: 1}
 	if diff := cmp.Diff(want, moves[0].Moving); diff != "" {
 		t.Errorf("moving (-want +got):\n%s", diff)
 	}

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -66,7 +67,7 @@ func (p *pass) fitsByPreemption(c *candidatePod, n *node) bool {
 // nil. Home does not know which twins share a node, so a single victim must request at least as much as c, and have
 // the same node requirements.
 func (p *pass) victimFor(c *candidatePod, n *node) *candidatePod {
-	if c.constrained || c.hasPVC() || (c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil &&
+	if c.constrained || removal.HasPVC(c.Pod.Pod) || (c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil &&
 		len(c.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution) > 0) {
 		return nil
 	}

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -88,26 +88,12 @@ func (c *candidatePod) isTakenBack() bool {
 
 // canTakeBack reports whether the pod's twin is pending, and a replacement of the pod could run elsewhere.
 func (c *candidatePod) canTakeBack() bool {
-	if c.location != atPeer || c.pendingTwin() == nil || c.isTerminating() || c.Migrating {
+	if c.location != atPeer || c.pendingTwin() == nil || c.isTerminating() || c.Migrating || c.Replacement != nil {
 		return false
 	}
 	// A pod that was not sent and does not tolerate its node has a template with nodeName.
 	placed := (c.policy != nil && len(c.attempts) > 0) || (c.Steered && toleratesVirtualNodes(c.Pod.Pod))
-	return placed && !c.hasPVC() && isRecreated(c.Pod.Pod) && !pinnedToNode(c.Pod.Pod)
-}
-
-func (c *candidatePod) hasPVC() bool {
-	return slices.ContainsFunc(c.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil })
-}
-
-// isRecreated reports whether the pod's controller is known to replace a deleted pod. Others, such as workflow engines,
-// may count the deletion as a failure.
-func isRecreated(pod *corev1.Pod) bool {
-	owner := metav1.GetControllerOfNoCopy(pod)
-	if owner == nil {
-		return false
-	}
-	return owner.Kind == "ReplicaSet" || owner.Kind == "StatefulSet" || (owner.Kind == "Job" && owner.APIVersion == "batch/v1")
+	return placed && removal.CanTakeBack(c.Pod.Pod) && !pinnedToNode(c.Pod.Pod)
 }
 
 func toleratesVirtualNodes(pod *corev1.Pod) bool {
@@ -284,16 +270,20 @@ func (p *pass) decideTakeBack(pods []*candidatePod, why string) {
 		}
 
 		problem := pendingProblem(c.pendingTwin().Reason)
-		c.leaving = true
 		if c.scaleUp() == autoscaler.ScaleUpRefused {
 			problem = "cannot add a node for it"
 		}
 
-		key := takeBackKey(c, c.node)
-		repeats := p.repeats(c)
-		p.takenNow[key] = Return{Last: p.in.Now, Failed: max(repeats, p.takenNow[key].Failed)}
-		p.decide(c, TakeBack, c.node, ReasonNoNodeInPeer, fmt.Sprintf("taken back: %s %s, and %s", c.node.place, problem, why))
+		p.recordTakeBack(c, problem+", and "+why)
 	}
+}
+
+// recordTakeBack decides to take a pod back. why continues a sentence that begins with the pod's place.
+func (p *pass) recordTakeBack(c *candidatePod, why string) {
+	c.leaving = true
+	key := takeBackKey(c, c.node)
+	p.takenNow[key] = Return{Last: p.in.Now, Failed: max(p.repeats(c), p.takenNow[key].Failed)}
+	p.decide(c, TakeBack, c.node, ReasonNoNodeInPeer, fmt.Sprintf("taken back: %s %s", c.node.place, why))
 }
 
 // reserveReplacements reserves capacity for the replacements of pods, all at home or all in one other place. It returns

@@ -169,6 +169,7 @@ func (b *burstController) reconcile(ctx context.Context) (requeueAt time.Time) {
 	}
 	if !moving {
 		b.comeHome(ctx, g, returns, w)
+		b.evictOtherMisfits(ctx, pods, returns, w)
 	}
 	b.updateStatuses(ctx, g, out.Policies, w)
 	return w.next

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
@@ -72,7 +73,7 @@ func (b *burstController) sortDecisions(decisions []placement.Decision, w *reque
 			}
 		case placement.Wait:
 			b.reportWait(d, w)
-		case placement.ComeHome:
+		case placement.ComeHome, placement.Leave:
 			returns = append(returns, d)
 		}
 	}
@@ -202,10 +203,9 @@ func (b *burstController) write(ctx context.Context, d placement.Decision, now t
 	switch d.Action {
 	case placement.Bind:
 		return b.bind(ctx, d)
-	case placement.Replace:
-		return d.Pod, eviction.Evict(ctx, b.cfg.Client, d.Pod, &metav1.Preconditions{UID: &d.Pod.UID, ResourceVersion: &d.Pod.ResourceVersion})
-	case placement.Preempt:
-		return d.Pod, eviction.Evict(ctx, b.cfg.Client, d.Pod, &metav1.Preconditions{UID: &d.Pod.UID})
+	case placement.Replace, placement.Preempt:
+		step := removal.Step{Pod: d.Pod, Method: removal.Evict, IfUnchanged: d.Action == placement.Replace}
+		return d.Pod, eviction.Remove(ctx, b.cfg.Client, step)
 	case placement.Admit:
 		change = admitPatch(d)
 	case placement.Follow:

@@ -12,7 +12,7 @@ import (
 // defaultMaxConcurrent is the default of comeHome.maxConcurrent.
 const defaultMaxConcurrent = 5
 
-// workloadReturn holds the ComeHome decisions for the pods of one workload.
+// workloadReturn holds the ComeHome and Leave decisions for the pods of one workload.
 type workloadReturn struct {
 	workload  placement.Workload
 	decisions map[types.UID]placement.Decision
@@ -41,19 +41,15 @@ func (b *burstController) groupByWorkload(g *burstInput, decisions []placement.D
 	for _, d := range decisions {
 		workload, ok := b.caches.Of(d.Pod)
 		if !ok {
-			continue // the controller was deleted
+			continue // the controller was deleted, or is one for evictOtherMisfits
 		}
 
 		key := workload.Namespace + "/" + workload.Kind + "/" + workload.Name
 		h := byName[key]
 		if h == nil {
-			limit := limits[d.Pod.UID]
-			if workload.NoSurge {
-				limit = 1 // without surge, concurrent moves could take the workload down
+			h = &workloadReturn{
+				workload: workload, decisions: map[types.UID]placement.Decision{}, desired: desiredFor(workload, d, limits[d.Pod.UID]),
 			}
-			h = &workloadReturn{workload: workload, decisions: map[types.UID]placement.Decision{}, desired: placement.DesiredPlacement{
-				To: placement.Home, Count: int(workload.Replicas), AtOnce: limit, Why: d.Message,
-			}}
 			byName[key] = h
 			out = append(out, h)
 		}
@@ -63,6 +59,19 @@ func (b *burstController) groupByWorkload(g *burstInput, decisions []placement.D
 	}
 
 	return out
+}
+
+// desiredFor returns where the pods of a workload go, and how many at once, given the first decision about them.
+func desiredFor(workload placement.Workload, d placement.Decision, maxReturns int) placement.DesiredPlacement {
+	desired := placement.DesiredPlacement{To: placement.Home, Count: int(workload.Replicas), AtOnce: maxReturns, Why: d.Message}
+	if d.Action == placement.Leave {
+		desired.To = anyAllowedPlace
+		desired.AtOnce = max(1, int(workload.Replicas)/misfitDivisor)
+	}
+	if workload.NoSurge {
+		desired.AtOnce = 1 // without surge, concurrent moves could take the workload down
+	}
+	return desired
 }
 
 // maxConcurrentByPod returns comeHome.maxConcurrent for the pod of each decision.
@@ -106,8 +115,13 @@ func (b *burstController) move(ctx context.Context, m placement.Move, d placemen
 		m.Moving = &moving
 	}
 
+	cause := causeComeHome
+	if d.Action == placement.Leave {
+		cause = causeMisfit
+	}
+
 	refused, err := b.mover.Move(ctx, m)
-	recordMove(m.Kind, causeComeHome, refused, err)
+	recordMove(m.Kind, cause, refused, err)
 	switch {
 	case err == nil && refused:
 		b.retryAt[m.Pod.UID] = w.now.Add(refusedRetryDelay)
@@ -115,6 +129,6 @@ func (b *burstController) move(ctx context.Context, m placement.Move, d placemen
 	case err == nil || apierrors.IsConflict(err):
 		b.expectMove(m.Pod)
 	default:
-		b.recordFailure(ctx, m.Pod, "cannot move pod home", err, w)
+		b.recordFailure(ctx, m.Pod, "cannot move pod", err, w)
 	}
 }

@@ -24,7 +24,7 @@ type burstInput struct {
 	closed   []string                  // parallel to policies: why the namespace is closed, or ""
 	others   []*v1alpha1.OffloadPolicy // policies without when: Burst, which get no burst conditions
 	index    map[types.NamespacedName]int
-	peers    map[string]string // by virtual node name
+	virtual  map[string]*corev1.Node // by name
 	settled  map[types.UID]bool
 }
 
@@ -37,13 +37,13 @@ type cachedRequests struct {
 func (b *burstController) collectInput(pods []*corev1.Pod, now time.Time) *burstInput {
 	nodes := b.caches.Nodes()
 	g := &burstInput{
-		index: map[types.NamespacedName]int{}, peers: map[string]string{}, settled: map[types.UID]bool{},
+		index: map[types.NamespacedName]int{}, virtual: map[string]*corev1.Node{}, settled: map[types.UID]bool{},
 		input: placement.Input{Now: now, Nodes: nodes, History: b.history, NamespaceLabels: b.cfg.NamespaceLabels},
 	}
 	var virtual []*corev1.Node
 	for _, n := range nodes {
-		if peer := n.Labels[v1alpha1.LabelPeer]; peer != "" {
-			g.peers[n.Name] = peer
+		if n.Labels[v1alpha1.LabelPeer] != "" {
+			g.virtual[n.Name] = n
 			virtual = append(virtual, n)
 		}
 	}
@@ -161,7 +161,7 @@ func (b *burstController) addPod(g *burstInput, pod *corev1.Pod, set policy.Set)
 
 	unbound := pod.Spec.NodeName == ""
 	waitsInPeer := conditionOf(pod, v1alpha1.PodConditionOffloaded).Status == corev1.ConditionFalse
-	if (unbound || waitsInPeer) && isSteered(set, pod) && b.cfg.Closed(pod.Namespace) == "" {
+	if (waitsInPeer || (unbound && isSteered(set, pod))) && b.cfg.Closed(pod.Namespace) == "" {
 		out.Steered = true
 		out.PeersOnly = set.PeersOnly(pod)
 		if unbound {
@@ -169,10 +169,11 @@ func (b *burstController) addPod(g *burstInput, pod *corev1.Pod, set policy.Set)
 		}
 	}
 
-	if out.Policy >= 0 && g.peers[pod.Spec.NodeName] != "" && set.StaysInPeer(pod) == "" {
+	if out.Policy >= 0 && g.virtual[pod.Spec.NodeName] != nil && set.StaysInPeer(pod) == "" {
 		out.Movable, out.Settled = b.movable(g, pod)
 	}
 
+	b.setReplacement(&out, set, g.virtual[pod.Spec.NodeName])
 	out.Stays = b.obstacles.reasonFor(pod.UID)
 	g.input.Pods = append(g.input.Pods, out)
 }

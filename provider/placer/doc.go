@@ -1,6 +1,7 @@
 // Package placer moves pods. It collects the input for package placement, applies the decisions, and records the
-// reasons in Events and pod annotations. One controller handles bursts (overflow, coming home, taking back, and pending
-// pods with PVCs or pod affinity), and another handles Migrations. Both move individual pods through a Mover.
+// reasons in Events and pod annotations. One controller handles bursts (overflow, coming home, taking back, misfits, and
+// pending pods with PVCs or pod affinity), and another handles Migrations. Both move individual pods through a Mover. A
+// third replaces unbound pods after their rules have changed.
 package placer
 
 import (

@@ -22,7 +22,7 @@ var (
 	movesTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_placement_moves_total",
 		Help: "Moves of running pods. The kind is evict, release (detach the pod from its ReplicaSet, which replaces it) or " +
-			"restore (undo that). The label because is home_coming, migration, or left_behind (cleanup of detached pods). " +
+			"restore (undo that). The label because is home_coming, migration, misfit, or left_behind (cleanup of detached pods). " +
 			"The result is done, refused by a PodDisruptionBudget (retried), or failed.",
 		In: metrics.Controller, Labels: []string{"kind", "because", "result"},
 	})
@@ -63,6 +63,7 @@ var (
 const (
 	causeComeHome  = "home_coming"
 	causeMigration = "migration"
+	causeMisfit    = "misfit"
 	causeCleanup   = "left_behind"
 )
 

@@ -338,16 +338,20 @@ func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, 
 
 	v.Gate, v.Restarted = m.gates.view(mg)
 	v.Budget = m.refused[mg.UID]
-	for _, w := range v.Workloads {
+	v.Stays = m.firstObstacle(v.Workloads)
+	return v, v.Workloads
+}
+
+// firstObstacle explains why a pod of the workloads cannot be moved, or returns "".
+func (m *migrationController) firstObstacle(workloads []placement.Workload) string {
+	for _, w := range workloads {
 		for _, member := range w.Members {
-			v.Stays = m.obstacleFor(member.UID)
-			if v.Stays != "" {
-				return v, v.Workloads
+			if why := m.obstacleFor(member.UID); why != "" {
+				return why
 			}
 		}
 	}
-
-	return v, v.Workloads
+	return ""
 }
 
 // workload returns a workload with its pods. For a CronJob, those are the gated pods of its Jobs.

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
@@ -130,7 +131,12 @@ func (m *mover) evict(ctx context.Context, move placement.Move) (refused bool, e
 		return false, fmt.Errorf("get pod %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
 
-	err = eviction.Evict(ctx, m.client, pod, &metav1.Preconditions{UID: &current.UID, ResourceVersion: &current.ResourceVersion})
+	step := removal.Step{Pod: current, Method: removal.Evict, IfUnchanged: true}
+	if move.Unwanted {
+		step.Method = removal.Delete
+	}
+
+	err = eviction.Remove(ctx, m.client, step)
 	switch {
 	case err == nil && pod.Labels[v1alpha1.LabelMoving] != "":
 		m.events.Event(pod, corev1.EventTypeNormal, ReasonMoved, move.Why)
@@ -139,7 +145,7 @@ func (m *mover) evict(ctx context.Context, move placement.Move) (refused bool, e
 		m.events.Event(pod, corev1.EventTypeNormal, ReasonMoving, "The pod is evicted, and its controller creates a replacement. "+move.Why)
 		return false, nil
 	// retry after a conflict too: the change may trigger no pass
-	case apierrors.IsTooManyRequests(err), apierrors.IsConflict(err):
+	case eviction.IsBlocked(err), apierrors.IsConflict(err):
 		return true, nil
 	case apierrors.IsNotFound(err):
 		return false, nil

@@ -40,6 +40,8 @@ func recordPodWrites(client *fake.Clientset, err error) *[]string {
 				text += " resourceVersion " + *preconditions.ResourceVersion
 			}
 			log = append(log, text)
+		case clienttesting.DeleteActionImpl:
+			log = append(log, "delete "+a.GetName())
 		default:
 			return false, nil, nil
 		}
@@ -209,14 +211,15 @@ func TestSweep(t *testing.T) {
 		want      []string
 		wantRetry bool
 	}{
-		"the others are Ready":     {replicas: 2, want: []string{"evict web-forlorn", "evict web-released"}},
-		"the others are not there": {replicas: 4, want: []string{"evict web-forlorn"}, wantRetry: true},
+		"the others are Ready":     {replicas: 2, want: []string{"delete web-forlorn", "evict web-released"}},
+		"scaled to zero":           {want: []string{"delete web-forlorn", "delete web-released"}},
+		"the others are not there": {replicas: 4, want: []string{"delete web-forlorn"}, wantRetry: true},
 		"a Migration moves the workload": {
-			replicas: 2, isManaged: func(w placement.Workload) bool { return w.Name == "web" }, want: []string{"evict web-forlorn"},
+			replicas: 2, isManaged: func(w placement.Workload) bool { return w.Name == "web" }, want: []string{"delete web-forlorn"},
 		},
 		"no Migration moves the workload": {
 			replicas: 2, isManaged: func(placement.Workload) bool { return false },
-			want: []string{"evict web-forlorn", "evict web-released"},
+			want: []string{"delete web-forlorn", "evict web-released"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/podaffinity"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
 	"github.com/spillway-dev/spillway/peering/policy"
@@ -117,7 +118,7 @@ func (p *Placer) canHelp(ctx context.Context, waiting []*corev1.Pod) bool {
 		return false
 	}
 	if slices.ContainsFunc(waiting, func(pod *corev1.Pod) bool {
-		return pod.Spec.NodeName == "" || !p.cfg.Policies.Set(pod.Namespace).PeersOnly(pod)
+		return pod.Spec.NodeName == "" || mayRunAtHome(p.cfg.Policies.Set(pod.Namespace), pod)
 	}) {
 		return true
 	}
@@ -133,13 +134,30 @@ func (p *Placer) canHelp(ctx context.Context, waiting []*corev1.Pod) bool {
 	for _, pod := range waiting {
 		set := p.cfg.Policies.Set(pod.Namespace)
 		for i := range nodes.Items {
-			n := &nodes.Items[i]
-			rule := set.For(pod.Labels)
-			if rule != nil && n.Name != pod.Spec.NodeName && allowsNode(set, rule.Name, n) {
+			if isAlternative(set, pod, &nodes.Items[i]) {
 				return true
 			}
 		}
 	}
 
 	return false
+}
+
+// mayRunAtHome reports whether neither the policy of a pod nor, without one, its node selector rules out home.
+func mayRunAtHome(set policy.Set, pod *corev1.Pod) bool {
+	if isSteered(set, pod) {
+		return !set.PeersOnly(pod)
+	}
+	return !selectsPeer(&corev1.PodTemplateSpec{Spec: pod.Spec})
+}
+
+// isAlternative reports whether a virtual node other than its own may take a pod.
+func isAlternative(set policy.Set, pod *corev1.Pod, n *corev1.Node) bool {
+	if n.Name == pod.Spec.NodeName {
+		return false
+	}
+	if rule := set.For(pod.Labels); rule != nil {
+		return allowsNode(set, rule.Name, n)
+	}
+	return fit.RequirementsOf(pod).Check(n).Cause == fit.None
 }

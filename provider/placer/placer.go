@@ -40,6 +40,10 @@ type Config struct {
 	Closed func(namespace string) string
 	// NamespaceLabels returns the labels of a namespace. May be nil.
 	NamespaceLabels func(name string) map[string]string
+	// Remote provides the pods on virtual nodes. If nil, misfits and pods that get no twin stay where they are.
+	Remote RemotePods
+	// Misfit returns why a pod must leave its virtual node because of misfits: Evict, or "". Remote requires it.
+	Misfit func(*corev1.Namespace, *corev1.Pod) string
 	// OnVolumeChange registers a handler for changes of what policy.Set.Volumes reads. May be nil.
 	OnVolumeChange func(handler func())
 	// Transfers is true if this cluster runs the controller of VolumeTransfers. Otherwise Migrations that have to move
@@ -91,9 +95,13 @@ func New(cfg Config) (*Placer, error) {
 }
 
 // Run places pods until ctx is done, and waits for its goroutines. To keep idle clusters cheap, it starts its informers
-// only once there is a policy with when: Burst, a Migration, a transfer, a pending pod that needs it, or unfinished
-// work of an earlier process.
+// only once there is a policy with when: Burst, a Migration, a transfer, a misfit, a pending pod that needs it, or
+// unfinished work of an earlier process.
 func (p *Placer) Run(ctx context.Context) {
+	loop.RunAll(ctx, p.replaceOutdated, p.runWhenNeeded)
+}
+
+func (p *Placer) runWhenNeeded(ctx context.Context) {
 	changed := newNotifier()
 	stop := p.cfg.Policies.Notify(func(string) { changed.notify() })
 	needed := p.waitUntilNeeded(ctx, changed)
@@ -124,7 +132,8 @@ func (p *Placer) Run(ctx context.Context) {
 	b.sweep = func(ctx context.Context) (bool, error) {
 		return Sweep(ctx, caches, sweepMover{b}, m.isMoving, p.cfg.Clock.Now())
 	}
-	loop.RunAll(ctx, caches.Run, b.groups.run, b.run, m.run, monitor.run)
+	watchMisfits := func(ctx context.Context) { p.watchMisfits(ctx, b.changed) }
+	loop.RunAll(ctx, caches.Run, b.groups.run, b.run, m.run, monitor.run, watchMisfits)
 }
 
 // waitUntilNeeded returns true once there are pods to place, and false when ctx is done.
@@ -137,6 +146,8 @@ func (p *Placer) waitUntilNeeded(ctx context.Context, changed *notifier) bool {
 
 	needed := newNotifier()
 	watchPending := sync.OnceFunc(func() { watching.Go(func() { p.watchPending(ctx, needed) }) })
+	watching.Go(func() { p.watchRemote(ctx, needed) })
+
 	listed := false
 	for {
 		if p.cfg.Policies.Synced() {
@@ -148,16 +159,7 @@ func (p *Placer) waitUntilNeeded(ctx context.Context, changed *notifier) bool {
 				watchPending()
 			}
 
-			if !listed {
-				unfinished, err := hasUnfinishedPods(ctx, p.cfg.Client)
-				if err != nil && ctx.Err() == nil {
-					p.cfg.Log.Warn("cannot check for gated or released pods", zap.Error(err))
-				}
-				if unfinished {
-					return true
-				}
-				listed = err == nil
-			}
+			listed = listed || p.checkUnfinished(ctx, needed)
 		}
 
 		var retry <-chan time.Time
@@ -174,6 +176,18 @@ func (p *Placer) waitUntilNeeded(ctx context.Context, changed *notifier) bool {
 		case <-retry:
 		}
 	}
+}
+
+// checkUnfinished notifies needed if an earlier process has left work, and reports whether it could find that out.
+func (p *Placer) checkUnfinished(ctx context.Context, needed *notifier) bool {
+	unfinished, err := hasUnfinishedPods(ctx, p.cfg.Client)
+	if err != nil && ctx.Err() == nil {
+		p.cfg.Log.Warn("cannot check for gated or released pods", zap.Error(err))
+	}
+	if unfinished {
+		needed.notify()
+	}
+	return err == nil
 }
 
 // alwaysNeedsPlacer reports whether any namespace has a burst policy, a Migration, a transfer or a transferred volume.

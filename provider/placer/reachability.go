@@ -177,21 +177,26 @@ func groupPods(governed map[string]policy.Set, pods []*corev1.Pod, nodes []*core
 			continue
 		}
 
-		if course, ok := set.MigrationPlacement(pod); ok {
-			to := course.Migration.Spec.To.Peer
-			if to != "" && (course.Divided || course.Place == to) && !slices.Contains(course.Migration.Status.Unpeered, to) {
-				add(v1alpha1.MigrationKind, course.Migration, pod).peers = []string{to}
-			}
+		if course, ok := set.MigrationPlacement(pod); ok && sendsToPeer(course) {
+			add(v1alpha1.MigrationKind, course.Migration, pod).peers = []string{course.Migration.Spec.To.Peer}
 		}
 
-		if p := set.For(pod.Labels); p != nil && p.Spec.When == v1alpha1.OffloadBurst {
-			if g := add(v1alpha1.OffloadPolicyKind, p, pod); len(g.pods) == 1 {
-				for _, chosen := range set.MatchingPeers(p.Name, places) {
-					g.peers = append(g.peers, chosen.Peer)
-				}
+		p := set.For(pod.Labels)
+		if p == nil || p.Spec.When != v1alpha1.OffloadBurst {
+			continue
+		}
+		if g := add(v1alpha1.OffloadPolicyKind, p, pod); len(g.pods) == 1 {
+			for _, chosen := range set.MatchingPeers(p.Name, places) {
+				g.peers = append(g.peers, chosen.Peer)
 			}
 		}
 	}
 
 	return groups
+}
+
+// sendsToPeer reports whether a Migration sends new pods to its destination, and that is a peer.
+func sendsToPeer(course policy.MigrationPlacement) bool {
+	to := course.Migration.Spec.To.Peer
+	return to != "" && (course.Divided || course.Place == to) && !slices.Contains(course.Migration.Status.Unpeered, to)
 }

@@ -30,7 +30,7 @@ func Sweep(ctx context.Context, caches *Caches, m Mover, isManaged func(placemen
 		switch {
 		case pod.DeletionTimestamp != nil:
 		case !ok:
-			apply(placement.Move{Kind: placement.Evict, Pod: pod, Why: "The pod's controller was deleted."})
+			apply(placement.Move{Kind: placement.Evict, Pod: pod, Unwanted: true, Why: "The pod's controller was deleted."})
 		case seen[key] || (isManaged != nil && isManaged(w)):
 		default:
 			seen[key] = true

@@ -4,9 +4,16 @@ package removal
 
 import (
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// Reasons of the Offloaded condition of a pod that gets no twin on its virtual node, however long it waits.
+const (
+	ReasonNotAllowed  = "OffloadNotAllowed"
+	ReasonPoolRemoved = "PoolRemoved"
 )
 
 // Method is how a pod is removed.
@@ -30,14 +37,27 @@ type Step struct {
 	IfUnchanged bool
 }
 
-// IsRecreated reports whether the pod's controller is known to replace a deleted pod. Others, such as workflow engines,
-// may count the deletion as a failure.
+// IsRecreated reports whether the pod's controller replaces a deleted pod with one that can get another node. An unknown
+// controller is trusted to do so only for a pod that never finishes: a workflow engine may count the deletion as a failure.
 func IsRecreated(pod *corev1.Pod) bool {
-	owner := metav1.GetControllerOfNoCopy(pod)
-	if owner == nil {
+	switch controllerKind(pod) {
+	case "", "DaemonSet", "Node":
 		return false
+	case "ReplicaSet", "StatefulSet":
+		return true
+	case "Job":
+		return metav1.GetControllerOfNoCopy(pod).APIVersion == "batch/v1"
 	}
-	return owner.Kind == "ReplicaSet" || owner.Kind == "StatefulSet" || (owner.Kind == "Job" && owner.APIVersion == "batch/v1")
+	return pod.Spec.RestartPolicy == corev1.RestartPolicyAlways
+}
+
+// CanTakeBack reports whether a pod that waits in a peer may be replaced. A PVC would tie the replacement to that peer.
+func CanTakeBack(pod *corev1.Pod) bool { return IsRecreated(pod) && !HasPVC(pod) }
+
+// AfterPeerLost returns when a pod is force-deleted whose peer has been unreachable since lost, and false if it never is.
+// recreateAfter is zero unless the user has accepted, with onPeerLost, that the pod may run twice.
+func AfterPeerLost(pod *corev1.Pod, lost time.Time, recreateAfter time.Duration) (due time.Time, removed bool) {
+	return lost.Add(recreateAfter), recreateAfter != 0 && metav1.GetControllerOfNoCopy(pod) != nil
 }
 
 // IsJobPod reports whether a Job controls a pod. A Job counts an evicted pod as failed.
@@ -67,6 +87,17 @@ func WhyNotReplaceable(pod *corev1.Pod) string {
 		return "it has no controller"
 	case IsJobPod(pod):
 		return "its Job would count a failure"
+	case !IsRecreated(pod):
+		return "its controller may not create another"
 	}
 	return ""
+}
+
+// WhyNotOffloadedLater is WhyNotReplaceable for a pod that was Pending before its policy. Its replacement could bind a PVC
+// in a peer for good, or wait there for one that cannot leave home, so that choice is left to the user.
+func WhyNotOffloadedLater(pod *corev1.Pod) string {
+	if why := WhyNotReplaceable(pod); why != "" || !HasPVC(pod) {
+		return why
+	}
+	return "it mounts a PVC"
 }

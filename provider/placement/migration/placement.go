@@ -242,19 +242,7 @@ func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Wor
 		share = 0 // its Jobs switch at the last step
 	}
 
-	atPlace := map[string]int32{}
-	gated := []*corev1.Pod(nil)
-	for _, member := range w.Members {
-		switch {
-		case placement.IsInactive(member.Pod) || placement.Released(member.Pod):
-		case placement.Gated(member.Pod):
-			gated = append(gated, member.Pod)
-		case member.Place == to:
-			atPlace[version(member.Pod)]++
-		}
-	}
-
-	slices.SortFunc(gated, func(a, b *corev1.Pod) int { return cmp.Compare(a.Name, b.Name) })
+	gated, atPlace := gatedAndPlaced(w, to)
 	var out []Assignment
 	for _, pod := range gated {
 		if p := volumesOf.pinOf(pod); p.waits || p.pinned {
@@ -287,6 +275,24 @@ func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Wor
 	}
 
 	return out
+}
+
+// gatedAndPlaced returns a workload's gated pods by name, and counts its pods at a place by version.
+func gatedAndPlaced(w placement.Workload, to string) ([]*corev1.Pod, map[string]int32) {
+	atPlace := map[string]int32{}
+	gated := []*corev1.Pod(nil)
+	for _, member := range w.Members {
+		switch {
+		case placement.IsInactive(member.Pod) || placement.Released(member.Pod):
+		case placement.Gated(member.Pod):
+			gated = append(gated, member.Pod)
+		case member.Place == to:
+			atPlace[version(member.Pod)]++
+		}
+	}
+
+	slices.SortFunc(gated, func(a, b *corev1.Pod) int { return cmp.Compare(a.Name, b.Name) })
+	return gated, atPlace
 }
 
 // fallbackPlace returns the alternative to a place that pods may not use: the other end of the Migration, or home.

@@ -42,17 +42,7 @@ func (c *checker) withPVCs(s workloadInfo) workloadInfo {
 				continue
 			}
 
-			p := c.in.Storage.planPVC(name, c.to, c.in.Spec.Volumes.StorageClasses, false)
-			if size := targetSize(c.in.Spec.Volumes, name); size != nil && size.Cmp(p.Size) > 0 && !p.There {
-				p.Size = *size
-			}
-			if g.pod != nil {
-				p.Pod = g.pod.Name
-			}
-			if !p.There {
-				p.Refusal = cmp.Or(c.unsuitableWorkload(&s, g, name), c.otherUser(&s, name), p.Refusal, c.unreadySource(p.From))
-			}
-			s.pvcs = append(s.pvcs, p)
+			s.pvcs = append(s.pvcs, c.planGroupPVC(&s, g, name))
 		}
 	}
 
@@ -64,6 +54,21 @@ func (c *checker) withPVCs(s workloadInfo) workloadInfo {
 		}
 	}
 	return s
+}
+
+// planGroupPVC plans the transfer of one PVC of a group.
+func (c *checker) planGroupPVC(s *workloadInfo, g pvcGroup, name string) PVCPlan {
+	p := c.in.Storage.planPVC(name, c.to, c.in.Spec.Volumes.StorageClasses, false)
+	if size := targetSize(c.in.Spec.Volumes, name); size != nil && size.Cmp(p.Size) > 0 && !p.There {
+		p.Size = *size
+	}
+	if g.pod != nil {
+		p.Pod = g.pod.Name
+	}
+	if !p.There {
+		p.Refusal = cmp.Or(c.unsuitableWorkload(s, g, name), c.otherUser(s, name), p.Refusal, c.unreadySource(p.From))
+	}
+	return p
 }
 
 func (s *workloadInfo) workload() placement.Workload {

@@ -79,6 +79,24 @@ func (c *Cluster) SyncController() {
 		return
 	}
 
+	active := c.claimPods()
+	c.Refused = c.QuotaExceeded && len(active) < c.Replicas
+	for range c.Replicas - len(active) {
+		if c.QuotaExceeded {
+			break
+		}
+		c.create(fmt.Sprintf("web-%d", c.Serial), "1a")
+	}
+
+	c.Rand.Shuffle(len(active), func(i, j int) { active[i], active[j] = active[j], active[i] })
+	slices.SortStableFunc(active, func(a, b placement.Member) int { return deletionRank(a) - deletionRank(b) })
+	for _, m := range active[:max(0, len(active)-c.Replicas)] {
+		c.deletePod(m.UID)
+	}
+}
+
+// claimPods orphans and adopts pods as a ReplicaSet does, and returns its active pods.
+func (c *Cluster) claimPods() []placement.Member {
 	var active []placement.Member
 	for i, m := range c.Pods {
 		matches := m.Labels["pod-template-hash"] == "1a"
@@ -96,19 +114,7 @@ func (c *Cluster) SyncController() {
 		}
 	}
 
-	c.Refused = c.QuotaExceeded && len(active) < c.Replicas
-	for range c.Replicas - len(active) {
-		if c.QuotaExceeded {
-			break
-		}
-		c.create(fmt.Sprintf("web-%d", c.Serial), "1a")
-	}
-
-	c.Rand.Shuffle(len(active), func(i, j int) { active[i], active[j] = active[j], active[i] })
-	slices.SortStableFunc(active, func(a, b placement.Member) int { return deletionRank(a) - deletionRank(b) })
-	for _, m := range active[:max(0, len(active)-c.Replicas)] {
-		c.deletePod(m.UID)
-	}
+	return active
 }
 
 // deletionRank orders pods as a ReplicaSet does when it scales down.

@@ -8,6 +8,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -30,9 +31,9 @@ const (
 
 // Reasons of the Offloaded condition of a local pod that has no twin, besides v1alpha1.ReasonTwinRefused.
 const (
-	ReasonNotAllowed  = "OffloadNotAllowed"   // the pod may not be offloaded
-	ReasonPoolRemoved = "PoolRemoved"         // the pool of the pod's node is no longer offered or borrowed
-	ReasonNameTaken   = "NameTakenAtProvider" // a foreign object has the same name
+	ReasonNotAllowed  = removal.ReasonNotAllowed  // the pod may not be offloaded
+	ReasonPoolRemoved = removal.ReasonPoolRemoved // the pool of the pod's node is no longer offered or borrowed
+	ReasonNameTaken   = "NameTakenAtProvider"     // a foreign object has the same name
 	// ReasonDelayed means that the provider has neither accepted nor rejected the twin.
 	ReasonDelayed = "DelayedByProvider"
 )

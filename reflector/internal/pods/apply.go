@@ -11,6 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/removal"
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -237,11 +239,8 @@ func (c *Controller) patchLocal(ctx context.Context, local *corev1.Pod, kind typ
 }
 
 func (c *Controller) deleteLocal(ctx context.Context, local *corev1.Pod) error {
-	noGrace := int64(0)
-	err := c.home.Config.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name, metav1.DeleteOptions{
-		GracePeriodSeconds: &noGrace, Preconditions: metav1.NewUIDPreconditions(string(local.UID)),
-	})
-	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+	err := eviction.Remove(ctx, c.home.Config.Client, removal.Step{Pod: local, Method: removal.ForceDelete})
+	if err != nil && !eviction.IsObsolete(err) {
 		return fmt.Errorf("delete pod %s/%s: %w", local.Namespace, local.Name, err)
 	}
 	return nil

@@ -54,13 +54,11 @@ type Controller struct {
 
 	history   *writeHistory
 	traces    *startupTraces
-	displaced podTimers   // since when pods wait to be evicted
 	leaving   podTimers   // since when the templates of pods that are taken back are kept off their nodes
 	rejected  templateSet // templates that the peer rejects
 	takenBack templateSet // templates of pods that were taken back
 	intact    templateSet // templates of which the peer drops no field
 	quota     quotaWaiters
-	disrupted disruptedOwners
 
 	mu           sync.RWMutex
 	deletedTwins map[types.UID]twinDeletion // guarded by mu; by local pod UID
@@ -166,7 +164,6 @@ func (c *Controller) twinDeletion(uid types.UID) twinDeletion {
 // forget drops all state of a deleted local pod.
 func (c *Controller) forget(local *corev1.Pod) {
 	c.traces.abort(local.UID)
-	c.displaced.observe(local.UID, false, time.Time{})
 	c.leaving.observe(local.UID, false, time.Time{})
 	k := c.pair.PodKey(local.Namespace, local.Name)
 	c.history.forget(k)

@@ -3,13 +3,9 @@ package pods
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"sync"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -26,50 +22,6 @@ const (
 	reasonTaintManager = "DeletionByTaintManager"
 	reasonPodGC        = "DeletionByPodGC"
 )
-
-// A pod that is created within replacementWindow of the disruption of a pod of the same controller counts as its
-// replacement. The disruption is remembered for disruptionTTL.
-const (
-	replacementWindow = time.Minute
-	disruptionTTL     = 10 * time.Minute
-)
-
-// disruptedOwners remembers the controllers whose pods the provider has terminated. Their replacements can be bound to the
-// virtual node before it shows that the capacity is gone, and are then displaced like the pods that they replace. The zero
-// value is ready to use.
-type disruptedOwners struct {
-	mu   sync.Mutex
-	last map[types.UID]time.Time // guarded by mu; by the clock of home's API server
-}
-
-func (d *disruptedOwners) record(pod *corev1.Pod, now time.Time) {
-	owner := metav1.GetControllerOfNoCopy(pod)
-	if owner == nil || isJobPod(pod) { // a Job would count another eviction as a failure
-		return
-	}
-
-	d.mu.Lock()
-	defer d.mu.Unlock()
-
-	if d.last == nil {
-		d.last = map[types.UID]time.Time{}
-	}
-	if _, known := d.last[owner.UID]; !known {
-		maps.DeleteFunc(d.last, func(_ types.UID, at time.Time) bool { return now.Sub(at) > disruptionTTL })
-	}
-	d.last[owner.UID] = now
-}
-
-func (d *disruptedOwners) isReplacement(pod *corev1.Pod) bool {
-	owner := metav1.GetControllerOfNoCopy(pod)
-	if owner == nil {
-		return false
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	at, known := d.last[owner.UID]
-	return known && pod.CreationTimestamp.Sub(at).Abs() <= replacementWindow
-}
 
 // isTerminating reports whether a twin is being deleted. The pod garbage collector fails the pods of a missing node
 // first, and deletes them afterwards.
@@ -97,7 +49,6 @@ func planDisruption(local *corev1.Pod, cause corev1.PodCondition, env planEnv) s
 
 	s := planStatus(local, translate.StatusWithCondition(local, cause, now))
 	s.kind = core.StepEvict
-	s.force = true
 	s.reason = reasonDisrupted
 	s.message = message
 	if cause.Reason == reasonTaintManager {

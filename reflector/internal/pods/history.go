@@ -48,7 +48,7 @@ type sentPatch struct {
 }
 
 func newAppliedStep(next step, local, twin *corev1.Pod, now time.Time) appliedStep {
-	if next.kind == core.StepEvict && next.force { // the event of its status patch can arrive before that of the deletion
+	if next.kind == core.StepEvict { // the event of its status patch can arrive before that of the deletion
 		return appliedStep{kind: next.kind, local: string(local.UID), at: now}
 	}
 	hash := fnv.New64a()
@@ -134,11 +134,6 @@ func (h *writeHistory) rejectionWait(k core.Key, twin *corev1.Pod, now time.Time
 		return left
 	}
 	return 0
-}
-
-// wasRejected reports whether an identical twin was rejected in the last attempt.
-func (h *writeHistory) wasRejected(k core.Key, twin *corev1.Pod) bool {
-	return apiequality.Semantic.DeepEqual(h.get(k).rejected.twin, twin)
 }
 
 // recordRejection records a rejected twin and when to retry it. A nil twin clears the record.

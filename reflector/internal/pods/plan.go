@@ -24,7 +24,6 @@ type step struct {
 	subresource  string        // patch; empty for the pod itself
 	gracePeriod  time.Duration // delete twin
 	ifUnchanged  bool          // delete twin: only if it still has its resourceVersion
-	force        bool          // evict: ignore PodDisruptionBudgets
 	reason       string        // set status, delete local, evict: reason of an Event to record; may be empty
 	message      string        // set status, delete local, evict: message of that Event
 	err          error         // none: an internal error to log
@@ -54,15 +53,13 @@ type planEnv struct {
 	syncErr core.SyncError
 	// sawTwinDeleted is true if the watch has reported the deletion of this pod's twin.
 	sawTwinDeleted bool
-	// isReplacement is true if the pod replaces one that the provider has terminated.
-	isReplacement bool
 	// deletionCause is the DisruptionTarget condition of that twin, if the provider had begun to terminate it.
 	deletionCause *corev1.PodCondition
 	// recreateIn is how much longer the peer may be unreachable before the pod is removed and replaced elsewhere. A
 	// negative value means now, and zero means never.
 	recreateIn time.Duration
-	// evictIn is the same for a pod that the provider has displaced or permanently rejected, or whose pool is removed.
-	evictIn time.Duration
+	// rejected is true if the peer has rejected the pod's template for a reason that a retry does not change.
+	rejected bool
 	// guardWait is how much longer a pod that is taken back waits until its template is kept off the node.
 	guardWait time.Duration
 	// poolRemoved is true if the pod's node takes no new twins.
@@ -106,10 +103,6 @@ func plan(local, twin *corev1.Pod, env planEnv) step {
 		return planTerminal(local, twin, env)
 	case hasTakeBack(local) && !env.peerLost:
 		return planTakeBack(local, twin, env)
-	case env.evictIn < 0 && env.poolRemoved && twin == nil:
-		return planLeavePool(local, env)
-	case env.evictIn < 0:
-		return planEviction(env.NodeName, twin != nil || env.sawTwinDeleted || env.isReplacement)
 	case twin == nil:
 		return planWithoutTwin(local, env)
 	default:
@@ -254,7 +247,7 @@ func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 	}
 
 	twin := translate.Twin(local, env.Env)
-	if core.HasStarted(local) || env.sawTwinDeleted || env.isReplacement {
+	if core.HasStarted(local) || env.sawTwinDeleted {
 		twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
 	}
 	return step{kind: core.StepCreate, twin: twin}

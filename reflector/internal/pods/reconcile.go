@@ -8,9 +8,9 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -120,7 +120,7 @@ func (c *Controller) applyCreate(ctx context.Context, ns *core.RemoteNamespace, 
 // returns when to requeue the pod.
 func (c *Controller) planPod(ns *core.RemoteNamespace, k core.Key, local, twin *corev1.Pod,
 	env planEnv) (next step, requeueAfter time.Duration) {
-	requeueAfter = cmp.Or(env.recreateIn, env.evictIn)
+	requeueAfter = env.recreateIn
 	if !c.chargeTwin(k, local, twin) && env.refusal == "" && !podstatus.IsTerminal(local) {
 		env.syncErr = ns.BudgetError(k)
 		requeueAfter = core.Earliest(requeueAfter, core.RejectedRetryInterval)
@@ -172,9 +172,8 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 	deletion := c.twinDeletion(local.UID)
 	env.sawTwinDeleted = deletion.message != ""
 	env.deletionCause = deletion.cause
-	env.isReplacement = twin == nil && !core.HasStarted(local) && c.disrupted.isReplacement(local)
 	env.poolRemoved = c.pair.Pool(local.Spec.NodeName).Removed
-	env.evictIn = c.evictIn(local, twin, env)
+	env.rejected = twin == nil && c.isPermanentlyRejected(local)
 	env.guardWait = c.keepOffNode(local, twin, env)
 	if twin == nil || env.peerLost {
 		rules := c.pair.PodRules(local)
@@ -217,12 +216,11 @@ func (c *Controller) missingReference(ns *core.RemoteNamespace, local *corev1.Po
 // Zero means never: the peer is reachable, the policy keeps the pod, or the pod has no controller.
 func (c *Controller) recreateIn(local *corev1.Pod, rules core.PodRules, now time.Time) time.Duration {
 	peer := c.pair.State()
-	if !peer.Lost || rules.RecreateAfter == 0 || metav1.GetControllerOf(local) == nil {
+	due, removed := removal.AfterPeerLost(local, peer.Since, rules.RecreateAfter)
+	if !peer.Lost || !removed {
 		return 0
 	}
-	left := peer.Since.Add(rules.RecreateAfter).Sub(now)
-	left = cmp.Or(left, -1)
-	return left
+	return cmp.Or(due.Sub(now), -1)
 }
 
 // reconcileWithoutNamespace performs the steps that need no peer, while the tenant namespace does not exist or has not
@@ -250,6 +248,8 @@ func (c *Controller) reconcileWithoutNamespace(ctx context.Context, local *corev
 		return recreateIn, nil
 	case c.pair.IsLost():
 		return recreateIn, c.apply(ctx, nil, local, nil, planPeerLost(local))
+	case c.canTakeBackWithoutNamespace(local):
+		return c.takeBackWithoutNamespace(ctx, local)
 	case core.HasStarted(local):
 		return 0, nil
 	}

@@ -1,6 +1,7 @@
 package pods
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -8,14 +9,17 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/internal/rules/removal"
+	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// A pod that does not start in the peer is taken back in three writes: delete the pending twin, remove the
+// The placer decides that a pod is taken back. That takes three writes: delete the pending twin, remove the
 // Job's finalizer so that the Job counts no failure, and delete the pod. v1alpha1.AnnotationTakeBack stays on the pod
 // throughout and no twin is created for it, so each step follows from the objects alone, also after a restart.
 
@@ -27,6 +31,8 @@ const (
 	guardDelay = 2 * time.Second
 	// reasonTakenBack is the Event reason for a pod that is taken back.
 	reasonTakenBack = "TakenBack"
+	// reasonPlaceLost replaces it if the provider has terminated the pod's twin, and has no capacity for a new one.
+	reasonPlaceLost = "PlaceLost"
 )
 
 // hasTakeBack reports whether taking a pod back is requested.
@@ -40,7 +46,7 @@ func hasTakeBack(local *corev1.Pod) bool {
 func canTakeBack(local, twin *corev1.Pod, env translate.Env) bool {
 	offloaded := podstatus.Condition(local, v1alpha1.PodConditionOffloaded)
 	switch {
-	case offloaded == nil || !hasReplacement(local):
+	case offloaded == nil || metav1.GetControllerOfNoCopy(local) == nil || len(translate.Claims(&local.Spec)) > 0:
 		return false
 	case twin == nil || (twin.Spec.NodeName == "" && !podstatus.IsTerminal(twin)):
 		return true
@@ -54,7 +60,7 @@ func canTakeBack(local, twin *corev1.Pod, env translate.Env) bool {
 func planTakeBack(local, twin *corev1.Pod, env planEnv) step {
 	switch {
 	case !canTakeBack(local, twin, env.Env):
-		return planTakeBackAnnotation(local, nil)
+		return planPatchMetadata(local, "annotations", map[string]any{v1alpha1.AnnotationTakeBack: nil})
 	case twin != nil:
 		s := planDeleteTwin(twin, minGracePeriod)
 		s.ifUnchanged = true // it may be bound or started at any moment
@@ -69,15 +75,43 @@ func planTakeBack(local, twin *corev1.Pod, env planEnv) step {
 	}
 
 	s := planDeleteLocal(local, true, env.apiNow())
-	s.reason = reasonTakenBack
+	s.reason = takeBackReason(local, env)
 	s.message = fmt.Sprintf("%s has not started this pod, so it is deleted and its controller creates a replacement: %.512s",
 		env.NodeName, local.Annotations[v1alpha1.AnnotationTakeBack])
 	return s
 }
 
-// planTakeBackAnnotation sets v1alpha1.AnnotationTakeBack, or removes it if value is nil.
-func planTakeBackAnnotation(local *corev1.Pod, value *string) step {
-	return planPatchMetadata(local, "annotations", map[string]*string{v1alpha1.AnnotationTakeBack: value})
+// takeBackReason returns the Event reason for a pod that canTakeBack accepts.
+func takeBackReason(local *corev1.Pod, env planEnv) string {
+	reason := podstatus.Condition(local, v1alpha1.PodConditionOffloaded).Reason
+	lacksCapacity := reason == v1alpha1.ReasonTwinUnschedulable || reason == v1alpha1.ReasonTwinRefused
+	switch {
+	case removal.IsJobPod(local):
+		return reasonTakenBack
+	case reason == core.ReasonPoolRemoved:
+		return core.ReasonPoolRemoved
+	case lacksCapacity && core.HasStarted(local):
+		return reasonPlaceLost
+	case env.rejected && !isBurst(local):
+		return reasonPermanentlyRejected
+	}
+
+	return reasonTakenBack
+}
+
+// canTakeBackWithoutNamespace reports whether a pod that is taken back can have no twin: its status shows none, and
+// the peer has no tenant namespace for it.
+func (c *Controller) canTakeBackWithoutNamespace(local *corev1.Pod) bool {
+	namespaces := c.pair.State().Namespaces
+	return hasTakeBack(local) && !core.IsReportedRunning(local) && namespaces != nil && namespaces[local.Namespace] == ""
+}
+
+func (c *Controller) takeBackWithoutNamespace(ctx context.Context, local *corev1.Pod) (time.Duration, error) {
+	env := planEnv{Env: translate.Env{NodeName: local.Spec.NodeName}, now: time.Now(), clockSkew: serverclock.Home.Ahead()}
+	env.guardWait = c.keepOffNode(local, nil, env)
+	next := planTakeBack(local, nil, env)
+	next.confirmTwinGone = false // there is no namespace to read
+	return next.requeueAfter, c.apply(ctx, nil, local, nil, next)
 }
 
 // planPatchMetadata merges a value into a field of the local pod's metadata, unless the pod has changed.
@@ -101,8 +135,13 @@ func (c *Controller) keepOffNode(local, twin *corev1.Pod, env planEnv) time.Dura
 		return 0
 	}
 
+	ttl := TakeBackTTL
+	if env.rejected {
+		ttl = RejectionTTL
+	}
+
 	known := c.takenBack.has(template, env.now)
-	c.takenBack.set(template, env.now.Add(TakeBackTTL))
+	c.takenBack.set(template, env.now.Add(ttl))
 	if !known {
 		c.home.NotifyOpenChanged()
 	}

@@ -38,8 +38,6 @@ func TestPlan_TakeBack(t *testing.T) {
 	runPlan(t, map[string]planRow{
 		"the twin is unscheduled": {local: job, twin: TwinOf(job, Unschedulable),
 			want: stepSummary{Kind: core.StepDeleteTwin, Grace: time.Second}},
-		"an eviction is due too": {local: job, twin: TwinOf(job, Unschedulable), env: func(e *planEnv) { e.evictIn = -1 },
-			want: stepSummary{Kind: core.StepDeleteTwin, Grace: time.Second}},
 		"the twin is terminating": {local: job, twin: TwinOf(job, Deleted(0, 0)), want: stepSummary{Kind: core.StepNone}},
 		"the twin is gone": {local: job, want: stepSummary{Kind: core.StepPatchLocal, ConfirmTwinGone: true},
 			patchHas: []string{`"finalizers":["example.com/keep"]`, `"resourceVersion":"7"`}},
@@ -58,4 +56,18 @@ func TestPlan_TakeBack(t *testing.T) {
 		"the pod has a PVC":               {local: LocalPod(OwnedByJob, withPVC, requested), want: cancel, patchHas: removal},
 		"the template has the annotation": {local: LocalPod(OwnedByJob, annotated), want: cancel, patchHas: removal},
 	})
+}
+
+func withAnnotation(key string) func(*corev1.Pod) {
+	return func(pod *corev1.Pod) {
+		if pod.Annotations == nil {
+			pod.Annotations = map[string]string{}
+		}
+		pod.Annotations[key] = "x"
+	}
+}
+
+func withPVC(pod *corev1.Pod) {
+	pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
 }

@@ -77,25 +77,23 @@ func (s *templateSet) remove(t nodeTemplate) bool {
 	return found
 }
 
-// listTemplates returns the sorted templates that the sets have for a node, and the earliest expiry time, which is zero
-// if there are none.
-func listTemplates(node string, now time.Time, sets ...*templateSet) (all []Template, next time.Time) {
-	for _, s := range sets {
-		s.mu.Lock()
-		for t, until := range s.until {
-			if t.node != node || !now.Before(until) {
-				continue
-			}
-			all = append(all, t.Template)
-			if next.IsZero() || until.Before(next) {
-				next = until
-			}
+// list returns the sorted templates of a node, and the earliest expiry time, which is zero if there are none.
+func (s *templateSet) list(node string, now time.Time) (all []Template, next time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for t, until := range s.until {
+		if t.node != node || !now.Before(until) {
+			continue
 		}
-		s.mu.Unlock()
+		all = append(all, t.Template)
+		if next.IsZero() || until.Before(next) {
+			next = until
+		}
 	}
 
 	slices.SortFunc(all, func(a, b Template) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Label, b.Label), strings.Compare(a.Value, b.Value))
 	})
-	return slices.Compact(all), next
+	return all, next
 }
