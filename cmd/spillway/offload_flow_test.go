@@ -90,3 +90,20 @@ func TestOffload_BadInput(t *testing.T) {
 		})
 	}
 }
+
+func TestOffload_NamesPendingPodsThatAreNotReplaced(t *testing.T) {
+	p := withShop(t)
+	for name, owner := range map[string]string{
+		"bare":    "",
+		"of-job":  "{apiVersion: batch/v1, kind: Job, name: report, controller: true}",
+		"replica": "{apiVersion: apps/v1, kind: ReplicaSet, name: api, controller: true}",
+	} {
+		p.Home.PutYAML(t, "/api/v1/namespaces/shop/pods/"+name, "{metadata: {name: "+name+", namespace: shop, ownerReferences: ["+owner+"]}, "+
+			"status: {phase: Pending, conditions: [{type: PodScheduled, status: 'False', reason: Unschedulable}]}}")
+	}
+
+	out := p.mustRun(t, "offload", "shop", "--when", "Always", "--dry-run")
+	if !strings.Contains(out, "pod/bare: it has no controller") || !strings.Contains(out, "pod/of-job: its Job") || strings.Contains(out, "pod/replica") {
+		t.Errorf("got:\n%s", out)
+	}
+}

@@ -134,6 +134,9 @@ func (f podFacts) schedulingAdvice() []string {
 	if f.peeringsListed && len(f.providers) == 0 {
 		return []string{"This cluster does not borrow from any peer. " + peerings.HowToPeer(f.ref())}
 	}
+	if why := f.outdatedPlacement(); why != "" {
+		return []string{why, f.replaceAdvice()}
+	}
 	if f.keptByVolume() != "" {
 		return []string{"It stays at home: " + console.Sentence(f.volumes.String())}
 	}

@@ -34,6 +34,8 @@ type Result struct {
 	Policy  *v1alpha1.OffloadPolicy `json:"policy,omitempty"`
 	// Workloads are those that the policy selects.
 	Workloads []Workload `json:"workloads"`
+	// PendingPods are the unscheduled pods that follow the policy only once the user has created them again.
+	PendingPods []PendingPod `json:"pendingPods,omitempty"`
 	console.Outcome
 }
 

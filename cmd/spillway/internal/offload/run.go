@@ -46,6 +46,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 	want := desiredPolicy(existing, r.opts)
 	r.result.Policy = manifestOf(want)
 	workloads, unknown := predict(live, want)
+	r.result.PendingPods = pendingPods(live, want)
 	if live.Err() != nil {
 		return live.Err()
 	}
@@ -58,6 +59,7 @@ func (r *runner) run(ctx context.Context) (err error) {
 	}
 
 	r.printEffect(ctx, live, want, unknown)
+	r.printPendingPods()
 	return nil
 }
 
