@@ -55,7 +55,7 @@ type rule func(source) []string
 func rules() []rule {
 	return []rule{
 		formatted, shortFile, simpleFunctions, fewParameters, specificPackageName, noInit, noBackground, noSleep, plainErrors,
-		boundedServers, wellKnownKeys, sharedState,
+		boundedServers, wellKnownKeys, sharedState, oneWayToRemovePods,
 	}
 }
 
