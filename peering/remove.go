@@ -147,7 +147,8 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 		return false, 0, err
 	}
 
-	if gone, after, err = c.emptyAndDeleteNode(ctx, p, peer == peerUsable); !gone {
+	gone, after, err = c.emptyAndDeleteNode(ctx, p, peer == peerUsable)
+	if !gone {
 		return false, after, err
 	}
 	if peer == peerUsable && !hasLiveDuplicate(p, c.peerings.List()) {

@@ -100,3 +100,16 @@ func TestDrain_WaitsForReplacements(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+// The controller would hold the pod of a discarded volume forever, because it can run nowhere else.
+func TestUnpeer_DeletesOnlyPodsOfDiscardedVolumes(t *testing.T) {
+	p := withQueueInPeer(t)
+	p.Home.PutYAML(t, "/api/v1/persistentvolumes/disk", `{metadata: {name: disk, labels: {spillway.dev/peer: cloud},
+		annotations: {spillway.dev/transferred-by: t}, finalizers: [`+v1alpha1.FinalizerVolume+`]}, spec: {claimRef: {namespace: shop, name: data}}}`)
+	p.Home.PutYAML(t, "/api/v1/namespaces/shop/persistentvolumeclaims/data", "{metadata: {name: data, namespace: shop}, spec: {volumeName: disk}}")
+	p.Home.PutYAML(t, "/api/v1/namespaces/shop/pods/db-0", `{metadata: {name: db-0, namespace: shop,
+		ownerReferences: [{apiVersion: apps/v1, kind: StatefulSet, name: db, controller: true}]},
+		spec: {nodeName: spillway-cloud, volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}, status: {phase: Running}}`)
+
+	p.expectFailureWith(t, "unpeer cloud --discard-volumes --timeout 3s", "still on node spillway-cloud: shop/queue-0, shop/queue-1, shop/queue-2")
+}

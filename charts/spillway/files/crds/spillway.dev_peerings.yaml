@@ -1414,8 +1414,8 @@ spec:
               conditions:
                 description: |-
                   conditions are Ready and, where they apply, TenantReady, Authenticated, NodeReady, TunnelUp and
-                  ServicesExchanged and NetworksOpen. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved, TenantRemoved and Readable are
-                  present only while they are False.
+                  ServicesExchanged and NetworksOpen. NodeGuarded, PoolsOffered, CredentialRotated, PodsRemoved, VolumesRemoved, TenantRemoved and
+                  Readable are present only while they are False.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
