@@ -265,7 +265,7 @@ func components() []component {
 			"reflector/internal/copier", "reflector/internal/core", "reflector/translate",
 		}, "a reflector loop imports the core, and never another loop"},
 		{"reflector/internal/pods", []string{
-			"internal/runtime/eviction", "internal/runtime/informer", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/residency",
+			"internal/runtime/eviction", "internal/runtime/informer", "internal/rules/podstatus", "internal/rules/residency",
 			"internal/runtime/serverclock", "internal/runtime/tracing", "peering/v1alpha1", "reflector/internal/core",
 			"reflector/translate",
 			"internal/rules/removal",
