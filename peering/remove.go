@@ -187,8 +187,8 @@ func (c *Controller) emptyAndDeleteNode(ctx context.Context, p *v1alpha1.Peering
 	return false, after, err
 }
 
-// markNodeLost makes the virtual node NotReady if its peer is lost while the removal waits for pods, so that Services
-// stop using them and onPeerLost applies.
+// markNodeLost makes the virtual node NotReady if its peer is lost while the removal waits for pods, as in any other
+// outage.
 func (c *Controller) markNodeLost(ctx context.Context, p *v1alpha1.Peering, l *link.Link) error {
 	if l == nil || p.Spec.Borrow == nil || !awaitsPods(p) {
 		return nil

@@ -105,7 +105,8 @@ func podsRemovedCondition(pass evacuationPass) conditionState {
 		effect = "to replace them all, although they may then run twice"
 	}
 
-	if len(pass.result.Held) > 0 && !pass.options.Force {
+	forceHelps := pass.result.IsStuck() || (pass.options.Unreachable && len(pass.result.Held) > 0)
+	if forceHelps && !pass.options.Force {
 		parts = append(parts, fmt.Sprintf("%s, run kubectl annotate peering %s %s=true", effect, pass.options.Peer, v1alpha1.AnnotationForceRemoval))
 	}
 	return conditionState{metav1.ConditionFalse, reason, strings.Join(parts, "; ")}

@@ -44,6 +44,16 @@ type Result struct {
 	Held map[string]string
 }
 
+// IsStuck reports whether a pod is held because its replacement cannot start.
+func (r Result) IsStuck() bool {
+	for _, cause := range r.Held {
+		if cause == string(removal.HoldNoPlace) || cause == string(removal.HoldStalled) {
+			return true
+		}
+	}
+	return false
+}
+
 // Evacuator removes the pods of peers from which this cluster no longer borrows.
 type Evacuator struct {
 	Client    kubernetes.Interface

@@ -85,6 +85,9 @@ func TestPass_ExhaustedBudget(t *testing.T) {
 			if diff := cmp.Diff(want, got); diff != "" {
 				t.Errorf("result (-want +got):\n%s", diff)
 			}
+			if got.IsStuck() != slices.Contains(row.held, noPlace) {
+				t.Errorf("IsStuck() = %t", got.IsStuck())
+			}
 
 			writes := slices.DeleteFunc(client.Actions(), func(a clienttesting.Action) bool { return a.GetVerb() == "list" })
 			if !writes[0].Matches("patch", "nodes") {
