@@ -27,6 +27,9 @@ rules:
 - level: Metadata
 `
 
+// AuditLog returns the path of the API server's audit log, which exists only with Options.Audit.
+func (c *Cluster) AuditLog() string { return c.layout.auditLog() }
+
 // auditCounter counts the requests in an audit log incrementally.
 type auditCounter struct {
 	mu      sync.Mutex // guards the following

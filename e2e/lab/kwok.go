@@ -11,6 +11,8 @@ import (
 
 // Annotations that control how the containers of a simulated pod behave.
 const (
+	// StartAfterAnnotation keeps a bound pod Pending for that long, such as 3s. Without it the containers start at once.
+	StartAfterAnnotation = "lab.spillway.dev/start-after"
 	// RunForAnnotation terminates the containers that long after they start, such as 3s. Without it they run forever,
 	// except that a Job's containers exit immediately.
 	RunForAnnotation = "lab.spillway.dev/run-for"
@@ -20,9 +22,9 @@ const (
 	IgnoreSIGTERMAnnotation = "lab.spillway.dev/ignore-sigterm"
 )
 
-// stages are kwok's default stages (kustomize/stage in its module), with three changes: the lab-* stages, two
-// conditions that leave pods to those stages, and one that avoids a redundant second delete of each pod. kwok does
-// nothing without stages.
+// stages are kwok's default stages (kustomize/stage in its module), with four changes: the lab-* stages, two
+// conditions that leave pods to those stages, one that avoids a redundant second delete of each pod, and the delay of
+// pod-ready. kwok does nothing without stages.
 //
 //go:embed stages/*.yaml
 var stages embed.FS

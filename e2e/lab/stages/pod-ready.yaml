@@ -18,6 +18,10 @@ spec:
       operator: 'NotIn'
       values:
       - 'True'
+  delay:
+    durationMilliseconds: 0
+    durationFrom:
+      expressionFrom: '.metadata.annotations["lab.spillway.dev/start-after"]'
   next:
     statusTemplate: |
       {{ $now := Now }}
