@@ -166,6 +166,12 @@ test-lab: bin/lab bin/suite ## Run all scenarios in their short form (RUN=patter
 test-long: bin/lab bin/suite $(if $(RUN),,test-race) ## Run all scenarios in their long form, with repetitions and large sizes; also test-race, unless RUN=pattern is given
 	$(SUITE) -long $(ARGS)
 
+.PHONY: soak
+soak: ## Mix users' operations and faults at random on simulated nodes (ROUNDS=10, SEED=number, RELEASE=previous)
+	SPILLWAY_SEED=$(or $(SEED),$(SPILLWAY_SEED)) SPILLWAY_SOAK_ROUNDS=$(or $(ROUNDS),$(SPILLWAY_SOAK_ROUNDS)) \
+		SPILLWAY_SOAK_RELEASE=$(or $(RELEASE),$(SPILLWAY_SOAK_RELEASE)) SPILLWAY_LAB_THRIFT=1 \
+		go test -vet=off -ldflags=-s -count=1 -v -timeout 0 -run '^TestFreshSeeds$$' ./e2e/soak
+
 # VERSIONS are of Kubernetes: one for both clusters, or one for each with a comma between them.
 VERSIONS ?= 1.31 1.31,1.37 1.37,1.31
 MAIN := ^(TestPeer|TestPolicy|TestReferencesFollow|TestShareIsKept|TestKubelet|TestBurst|TestMatrix|TestServices|TestHomeAPI|TestInstall|TestChart|TestCommand)$$
