@@ -26,25 +26,29 @@ func TestAuditLog(t *testing.T) {
 		"a start inside a line": {[]string{deletion[30:] + deletion}, "[delete by spillway]"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			log := auditLog{path: filepath.Join(t.TempDir(), "audit.log")}
-			var text []byte
-			var all []Write
-			for _, chunk := range tc.chunks {
-				text = append(text, chunk...)
-				if err := os.WriteFile(log.path, text, 0o600); err != nil {
-					t.Fatal(err)
-				}
-
-				writes, err := log.read()
-				if err != nil {
-					t.Fatal(err)
-				}
-				all = append(all, writes...)
-			}
-
-			if got := fmt.Sprint(all); got != tc.want {
+			if got := fmt.Sprint(readChunks(t, tc.chunks)); got != tc.want {
 				t.Errorf("got %s, want %s", got, tc.want)
 			}
 		})
 	}
+}
+
+func readChunks(t *testing.T, chunks []string) []Write {
+	log := auditLog{path: filepath.Join(t.TempDir(), "audit.log")}
+	var text []byte
+	var all []Write
+	for _, chunk := range chunks {
+		text = append(text, chunk...)
+		if err := os.WriteFile(log.path, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		writes, err := log.read()
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, writes...)
+	}
+
+	return all
 }

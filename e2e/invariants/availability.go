@@ -2,6 +2,7 @@ package invariants
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -28,7 +29,9 @@ func (h *History) checkAvailability(pod *Pod) []Violation {
 	serving := h.countServing(workload, window)
 	limit := "budget"
 	required := h.requiredByBudgets(pod, workload.Replicas, window)
-	if serving >= required {
+	waived := slices.ContainsFunc(h.Waivers, func(w Waiver) bool { return h.covers(w, pod) })
+
+	if serving >= required && !waived {
 		limit = "availability"
 		required = workload.Replicas - workload.MaxUnavailable
 	}

@@ -143,9 +143,11 @@ func remove(i int) step { return pod(i).deletedBy("spillwayd") }
 
 func waive(peer string) step {
 	return func(s *script) {
-		s.Waivers = append(s.Waivers, Waiver{Period{s.Now, s.Now.Add(time.Second)}, "shop", peer})
+		s.Waivers = append(s.Waivers, Waiver{Period: Period{s.Now, s.Now.Add(time.Second)}, Namespace: "shop", Peer: peer})
 	}
 }
+
+func limitWaiver(s *script) { s.Waivers[0].OnlyMaxUnavailable = true }
 
 type cases map[string]struct {
 	steps []step
@@ -193,6 +195,8 @@ func TestCheckSafety_Availability(t *testing.T) {
 		"a predecessor's removal":    {[]step{remove(0), pod(0).gone, start("p-0"), remove(1), pod(3).deletedBy("kubectl")}, ""},
 		"waived":                     {[]step{waive("cloud"), remove(0), remove(1)}, ""},
 		"waived for another peer":    {[]step{waive("edge"), remove(0), remove(1)}, unavailable},
+		"a limited waiver":           {[]step{waive("cloud"), limitWaiver, remove(0), remove(1)}, ""},
+		"a budget despite it":        {[]step{needsAll, wait, waive("cloud"), limitWaiver, remove(0)}, overBudget},
 		"an expired waiver":          {[]step{waive("cloud"), wait, remove(0), remove(1)}, unavailable},
 	}.run(t, "ReplicaSet", (*History).CheckSafety)
 }
@@ -205,6 +209,7 @@ func TestCheckSafety_RunsOnce(t *testing.T) {
 		"the twin has failed":  {[]step{twin(0).enters(corev1.PodFailed), pod(0).gone, start("p-0")}, ""},
 		"the twin still runs":  {[]step{pod(0).gone, start("p-0")}, twice},
 		"the twin terminates":  {[]step{twin(0).deletedBy("spillwayd"), pod(0).gone, start("p-0"), wait, twin(0).gone}, twice},
+		"a limited waiver":     {[]step{waive("cloud"), limitWaiver, pod(0).gone, start("p-0")}, twice},
 		"two twins":            {[]step{startTwin(0)}, twice},
 		"waived":               {[]step{waive("cloud"), pod(0).gone, start("p-0")}, ""},
 	}.run(t, "StatefulSet", (*History).CheckSafety)

@@ -75,6 +75,9 @@ type Budget struct {
 type Waiver struct {
 	Period
 	Namespace, Peer string
+	// OnlyMaxUnavailable limits the consent to the workloads' own maxUnavailable, as in an unpeer of an unreachable peer
+	// without --force.
+	OnlyMaxUnavailable bool
 }
 
 // Violation is one breach of an invariant.
@@ -146,12 +149,16 @@ func (h *History) removal(pod *Pod) (first Write, found bool) {
 	return first, found
 }
 
-// isWaived reports whether the pod was removed under a Waiver.
+// isWaived reports whether the pod was removed under an unlimited Waiver.
 func (h *History) isWaived(pod *Pod) bool {
-	return slices.ContainsFunc(h.Waivers, func(w Waiver) bool {
-		inPeer := slices.ContainsFunc(h.TwinsOf(pod), func(twin *Pod) bool { return twin.Cluster == w.Peer })
-		return inPeer && w.Namespace == pod.Namespace && w.contains(pod.removedAt())
-	})
+	return slices.ContainsFunc(h.Waivers, func(w Waiver) bool { return !w.OnlyMaxUnavailable && h.covers(w, pod) })
+}
+
+func (h *History) covers(w Waiver, pod *Pod) bool {
+	if w.Namespace != pod.Namespace || !w.contains(pod.removedAt()) {
+		return false
+	}
+	return slices.ContainsFunc(h.TwinsOf(pod), func(twin *Pod) bool { return twin.Cluster == w.Peer })
 }
 
 func (w Workload) selects(pod *Pod) bool { return selects(w.Namespace, w.Selector, pod) }

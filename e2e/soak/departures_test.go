@@ -87,7 +87,8 @@ func (r *round) unpeerDuringOutage() error {
 	return r.removeTenant()
 }
 
-// unpeerUnreachable uses --force only if the command asks for it. Without that consent, all invariants apply.
+// unpeerUnreachable uses --force only if the command asks for it. Without it, budgets must hold, and no
+// StatefulSet's pod may run twice.
 func (r *round) unpeerUnreachable() error {
 	noticed := r.await(timeout, func() bool {
 		peering, err := r.clusters[home].Peerings.Get(r.ctx, r.peer, metav1.GetOptions{})
@@ -97,11 +98,17 @@ func (r *round) unpeerUnreachable() error {
 		return fmt.Errorf("the Peering %s stays Ready although its link is cut", r.peer)
 	}
 
+	for _, name := range r.namespaces() {
+		waiver := r.waiver(name, timeout)
+		waiver.OnlyMaxUnavailable = true
+		r.recorder.Waive(waiver)
+	}
+
 	err := r.spillway(r.ctx, "unpeer", r.peer, "--yes")
 	if err != nil && strings.Contains(err.Error(), "--force") {
 		r.record("", "unpeer --force")
 		for _, name := range r.namespaces() {
-			r.waive(name, timeout)
+			r.recorder.Waive(r.waiver(name, timeout))
 		}
 		return r.spillway(r.ctx, "unpeer", r.peer, "--yes", "--force")
 	}

@@ -52,7 +52,7 @@ func (r *round) cutLink(random random, d time.Duration) error {
 
 	for _, u := range r.users {
 		if u.recreatesLostPods {
-			r.waive(u.name, d+reconnectTime)
+			r.recorder.Waive(r.waiver(u.name, d+reconnectTime))
 		}
 	}
 
@@ -62,10 +62,10 @@ func (r *round) cutLink(random random, d time.Duration) error {
 	return errors.Join(err, link.Restore())
 }
 
-// waive lets Spillway give up a namespace's pods in the peer, from now on for a duration.
-func (r *round) waive(namespace string, d time.Duration) {
+// waiver lets Spillway give up a namespace's pods in the peer, from now on for a duration.
+func (r *round) waiver(namespace string, d time.Duration) invariants.Waiver {
 	now := time.Now()
-	r.recorder.Waive(invariants.Waiver{Period: invariants.Period{From: now, Until: now.Add(d)}, Namespace: namespace, Peer: r.peer})
+	return invariants.Waiver{Period: invariants.Period{From: now, Until: now.Add(d)}, Namespace: namespace, Peer: r.peer}
 }
 
 func (r *round) cordonPeer(_ random, d time.Duration) error {

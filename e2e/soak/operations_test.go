@@ -17,8 +17,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// aimTimeout is how long a user waits for a pod to aim at.
-const aimTimeout = 4 * time.Second
+const (
+	maxStarters = 4               // for each user and round
+	aimTimeout  = 2 * time.Second // how long a user waits for a pod to aim at
+)
 
 // operation is one thing that a user does. It sets either do or doToPod.
 type operation struct {
@@ -64,27 +66,35 @@ func allReactions() []operation {
 	}
 }
 
-// operate runs only a few operations, because a later one can free a pod that an earlier one left stuck.
+// operate usually stops after the first reaction, because a later operation can free a pod that is stuck.
 func (u *user) operate() error {
-	for range pick(u.random, 1, 1, 2) {
-		pause(u.round.ctx, u.random.between(time.Second, 4*time.Second))
+	pause(u.round.ctx, u.random.between(time.Second, 3*time.Second))
+	for range maxStarters {
 		if err := u.runOneOf(u.round.starters, u.findPod(invariants.Settled)); err != nil {
 			return err
 		}
 
 		pause(u.round.ctx, u.random.between(200*time.Millisecond, time.Second))
-		if err := u.react(); err != nil {
+		target, state := u.aim()
+		if target == nil {
+			continue
+		}
+
+		u.record("%s is %s", target.Name, state)
+		aimed := slices.DeleteFunc(slices.Clone(u.round.reactions), func(o operation) bool { return !slices.Contains(o.aimsAt, state) })
+		if err := u.runOneOf(aimed, target); err != nil {
 			return err
+		}
+		if u.random.chance(75) {
+			break
 		}
 	}
 	return nil
 }
 
-// react waits briefly for a pod in motion, and aims an operation at it. Rarer states come first.
-func (u *user) react() error {
-	var target *invariants.Pod
-	var state invariants.State
-	found := u.round.await(aimTimeout, func() bool {
+// aim waits briefly for a pod in motion, and returns nil if there is none. Rarer states come first.
+func (u *user) aim() (target *invariants.Pod, state invariants.State) {
+	u.round.await(aimTimeout, func() bool {
 		for _, state = range []invariants.State{invariants.Moving, invariants.WithoutTwin, invariants.Gated, invariants.Unbound} {
 			target = u.findPod(state)
 			if target != nil {
@@ -93,13 +103,7 @@ func (u *user) react() error {
 		}
 		return false
 	})
-	if !found {
-		return nil
-	}
-
-	u.record("%s is %s", target.Name, state)
-	aimed := slices.DeleteFunc(slices.Clone(u.round.reactions), func(o operation) bool { return !slices.Contains(o.aimsAt, state) })
-	return u.runOneOf(aimed, target)
+	return target, state
 }
 
 // findPod returns a random pod in a state, or nil.

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	usersPerRound = 7
+	usersPerRound = 12
 	// stallTimeout ends the wait for convergence if no pod makes progress. It exceeds the minute for which a replacement
 	// avoids a virtual node.
 	stallTimeout = 70 * time.Second
@@ -79,7 +79,7 @@ func newRound(t *testing.T, f *fixture, seed uint64, seedsByClass map[string][]u
 	r.control = newUser(r.newNamespace("control"))
 	r.users = []*user{r.control}
 	for i := range usersPerRound {
-		r.users = append(r.users, newUser(r.newNamespace(fmt.Sprint(i))))
+		r.users = append(r.users, newUser(r.newNamespace(fmt.Sprintf("%02d", i))))
 	}
 	return r
 }
