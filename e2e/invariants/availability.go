@@ -41,8 +41,8 @@ func (h *History) checkAvailability(pod *Pod) []Violation {
 
 	return []Violation{{
 		Class: fmt.Sprintf("below its %s after %s", limit, request),
-		Message: fmt.Sprintf("without %s, %s %s had %d of %d pods Ready, and needs %d",
-			pod.key(), workload.Kind, workload.Name, serving, workload.Replicas, required),
+		Message: fmt.Sprintf("without %s, %s %s had %d of %d pods Ready, and needs %d; its pods:%s",
+			pod.key(), workload.Kind, workload.Name, serving, workload.Replicas, required, h.describeWorkload(workload, window.Until)),
 		Pod: pod,
 	}}
 }

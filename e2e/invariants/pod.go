@@ -89,6 +89,19 @@ func (h *History) describeChanges(pod *Pod) []string {
 	return lines
 }
 
+// describeWorkload formats the pods that a workload had at a time, with one line for each.
+func (h *History) describeWorkload(workload Workload, at time.Time) string {
+	var text strings.Builder
+	for _, pod := range h.Pods {
+		for _, v := range pod.Versions {
+			if v.contains(at) && workload.selects(pod) {
+				fmt.Fprintf(&text, "\n  %s since %s: %s", pod.Name, v.From.Format(TimeFormat), summarize(v.Pod))
+			}
+		}
+	}
+	return text.String()
+}
+
 func summarize(pod *corev1.Pod) string {
 	facts := []string{string(pod.Status.Phase) + " on " + cmp.Or(pod.Spec.NodeName, "no node")}
 	if isServing(pod) {
