@@ -100,7 +100,8 @@ func TestPair_RunningPodKeepsWhatItUses(t *testing.T) {
 			env.update(env.peer, "pods",
 				Modify(env.twin(), []func(*corev1.Pod){func(pod *corev1.Pod) { pod.Status.Phase = corev1.PodSucceeded }}))
 			env.settle()
-			env.expectPeerWrites("it has terminated", "delete secrets shop-1f2e/key", "delete services shop-1f2e/web")
+			env.expectPeerWrites("it has terminated", "delete secrets shop-1f2e/key", "delete services shop-1f2e/web",
+				"patch pods shop-1f2e/web")
 			env.expectAccess("it has terminated", []string{"shop"}, map[string]bool{})
 			env.remove(env.home, "pods", "shop", "web")
 			env.settle()

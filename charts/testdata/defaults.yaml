@@ -404,7 +404,7 @@ rules:
     resources: [poddisruptionbudgets]
     verbs: [list, watch, deletecollection]
   # Copy the ConfigMaps and Secrets that offloaded pods reference, and save the cost counters. As a provider, manage a
-  # tenant's credential and namespace requests.
+  # tenant's credential and namespace requests, and record the results of its deleted twins.
   - apiGroups: [""]
     resources: [configmaps, secrets]
     verbs: [get, list, watch, create, patch]

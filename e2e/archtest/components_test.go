@@ -128,6 +128,7 @@ func components() []component {
 		{"internal/rules/nodestatus", nil, "nodestatus is pure: it has the predicates on a node's status"},
 		{"internal/rules/podaffinity", nil, "podaffinity is pure: it evaluates required pod affinity"},
 		{"internal/rules/podstatus", nil, library},
+		{"internal/rules/twinresult", []string{"internal/rules/podstatus"}, "twinresult is pure: the consumer and the provider share it"},
 		{"internal/rules/portability", []string{"peering/v1alpha1", "reflector/translate"}, "portability is pure: the controller and the CLI share it"},
 		{"internal/network/proxydial", nil, library},
 		{"cmd/spillwayd/internal/predelete", []string{"peering/v1alpha1"}, "predelete only lists Peerings"},
@@ -206,7 +207,7 @@ func components() []component {
 		{"peering/tenant", []string{
 			"internal/rules/autoscaler", "internal/rules/invitation", "internal/rules/nodepool", "internal/rules/podstatus",
 			"internal/rules/volumes", "internal/runtime/fairqueue", "internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics",
-			"peering/internal/credentialdelivery", "peering/network", "peering/podnet", "peering/v1alpha1",
+			"peering/internal/credentialdelivery", "peering/network", "peering/podnet", "peering/v1alpha1", "internal/rules/twinresult",
 		}, "tenant creates the objects of a tenant and never connects to the consumer"},
 		{"peering/v1alpha1", nil, "the API types do not depend on their users"},
 		{"provider", []string{
@@ -267,8 +268,7 @@ func components() []component {
 		{"reflector/internal/pods", []string{
 			"internal/runtime/eviction", "internal/runtime/informer", "internal/rules/podstatus", "internal/rules/residency",
 			"internal/runtime/serverclock", "internal/runtime/tracing", "peering/v1alpha1", "reflector/internal/core",
-			"reflector/translate",
-			"internal/rules/removal",
+			"reflector/translate", "internal/rules/removal", "internal/rules/twinresult",
 		}, "a reflector loop imports the core, and never another loop"},
 		{"reflector/internal/volumes", []string{
 			"internal/runtime/informer", "internal/rules/residency", "internal/runtime/serverclock", "internal/rules/volumes", "peering/v1alpha1",

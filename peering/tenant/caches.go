@@ -46,6 +46,7 @@ type Caches struct {
 	recounts      recounts
 	cordoned      cordonedNodes
 	readiness     *readinessController
+	results       *resultController
 	externalNames *externalNameController
 
 	mu      sync.Mutex
@@ -93,10 +94,14 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 		},
 	})
 
+	c.results = newResultController(client, c.Namespaces)
 	c.Requests = informer.New(informer.Options[*corev1.ConfigMap]{
 		Name: "tenant requests", ListWatch: informer.ListWatch(client, core.ConfigMaps(metav1.NamespaceAll), selectTenants),
 		Trim: trimRequests,
 		Changed: func(oldObj, newObj *corev1.ConfigMap) {
+			if oldObj == nil {
+				c.results.onConfigMapAdded(newObj)
+			}
 			if isRequestsConfigMap(cmp.Or(newObj, oldObj)) {
 				tenantChanged()
 			}
@@ -129,6 +134,7 @@ func (c *Caches) initPods(client kubernetes.Interface, podChanged func(types.UID
 			},
 		},
 		Changed: func(oldObj, newObj *corev1.Pod) {
+			c.results.onPodChange(oldObj, newObj)
 			if oldObj != nil && (newObj == nil || oldObj.UID != newObj.UID) {
 				c.ledger.setPod(oldObj.UID, nil)
 				podChanged(oldObj.UID, nil)
@@ -201,7 +207,7 @@ func (c *Caches) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, run := range []func(context.Context){c.RunNodes, c.RunPods, c.Namespaces.Run, c.Requests.Run,
 		c.credentials.Run, c.quotas.Run, c.budgets.Run, c.deviceClasses.Run, c.readiness.run, c.externalNames.services.Run,
-		c.externalNames.run} {
+		c.externalNames.run, c.results.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()

@@ -89,8 +89,8 @@ func trimSlice(slice *discoveryv1.EndpointSlice) {
 }
 
 // trimPod keeps a pod's identity, pool, node, requests, phase and unschedulable condition for the ledger, its readiness
-// gate, its IPs for the tunnel, and the labels for shouldEnforce and limitDrains. The cache holds every pod of the
-// cluster, so it accounts for most of a provider's memory.
+// gate, its IPs for the tunnel, an unreported result, and the labels for shouldEnforce and limitDrains. The cache holds
+// every pod of the cluster, so it accounts for most of a provider's memory.
 func trimPod(pod *corev1.Pod) {
 	ready, conditions := readinessGateState(pod)
 	if c, ok := unschedulableCondition(pod); ok {
@@ -101,6 +101,11 @@ func trimPod(pod *corev1.Pod) {
 	meta.Annotations = ready
 	meta.DeletionTimestamp = pod.DeletionTimestamp
 	meta.DeletionGracePeriodSeconds = pod.DeletionGracePeriodSeconds
+
+	if uid, status := unreportedResult(pod); status != "" {
+		meta.Annotations = map[string]string{v1alpha1.AnnotationOriginUID: uid, cachedStatus: status}
+		maps.Copy(meta.Annotations, ready)
+	}
 
 	spec := corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork, Overhead: summedRequests(pod)}
 	if ready != nil {

@@ -143,6 +143,10 @@ const (
 	// AnnotationRescheduleCount marks a twin pod that replaces one which the provider removed. Its value is "true".
 	AnnotationRescheduleCount = "spillway.dev/again"
 
+	// AnnotationKeepResult is on the twin of a pod that runs to completion, until home has reported its result. If such a
+	// twin has finished and is deleted, the provider records its status.
+	AnnotationKeepResult = "spillway.dev/keep-result"
+
 	// AnnotationEndpointsSaid is on a twin EndpointSlice while the provider cannot reach its endpoints. It holds the
 	// endpoint conditions that the consumer set, as a JSON list in endpoint order.
 	AnnotationEndpointsSaid = "spillway.dev/endpoints-said"

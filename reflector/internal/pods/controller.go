@@ -51,6 +51,7 @@ type Controller struct {
 	pair    *core.Pair
 	objects Objects
 	volumes Volumes
+	started time.Time
 
 	history   *writeHistory
 	traces    *startupTraces
@@ -73,7 +74,7 @@ type twinDeletion struct {
 // New returns the Controller of a pair.
 func New(cfg Config) *Controller {
 	return &Controller{
-		home: cfg.Pair.Home, pair: cfg.Pair, objects: cfg.Objects, volumes: cfg.Volumes,
+		home: cfg.Pair.Home, pair: cfg.Pair, objects: cfg.Objects, volumes: cfg.Volumes, started: time.Now(),
 		history: newWriteHistory(), traces: newStartupTraces(cfg.Pair), deletedTwins: map[types.UID]twinDeletion{},
 	}
 }
@@ -81,6 +82,7 @@ func New(cfg Config) *Controller {
 // OnPodChange is called for each change of a local pod. Either pod may be nil.
 func (c *Controller) OnPodChange(before, after *corev1.Pod) {
 	pod := cmp.Or(after, before)
+	c.forgetResult(before, after)
 	if before != nil && (after == nil || before.UID != after.UID) {
 		c.forget(before)
 		c.pair.EnqueueReferences(before)
@@ -107,6 +109,7 @@ func (c *Controller) OnPodChange(before, after *corev1.Pod) {
 
 // OnTwinChange is called for each change of a twin. Either pod may be nil.
 func (c *Controller) OnTwinChange(ns *core.RemoteNamespace, before, after *corev1.Pod) {
+	c.observeResult(ns.Local, cmp.Or(after, before))
 	if before != nil && (after == nil || before.UID != after.UID) {
 		c.recordTwinDeleted(ns.Local, before)
 	}

@@ -21,11 +21,12 @@ type writeHistory struct {
 
 func newWriteHistory() *writeHistory { return &writeHistory{pods: map[core.Key]*podWrites{}} }
 
-// podWrites has the last write of each type for one pod.
+// podWrites has the last write of each type for one pod, and what is known of its result.
 type podWrites struct {
 	lastStep appliedStep
 	rejected rejectedTwin
 	patches  map[string]sentPatch // by subresource of the twin
+	result   resultState
 }
 
 // appliedStep identifies a performed step and the object versions that it was planned from.

@@ -51,6 +51,8 @@ type planEnv struct {
 	waitFor string
 	// syncErr is why an object that the pod references cannot be copied.
 	syncErr core.SyncError
+	// result is the status with which the twin had finished before it was deleted, if the pod has not reported it yet.
+	result *corev1.PodStatus
 	// sawTwinDeleted is true if the watch has reported the deletion of this pod's twin.
 	sawTwinDeleted bool
 	// deletionCause is the DisruptionTarget condition of that twin, if the provider had begun to terminate it.
@@ -95,6 +97,8 @@ func plan(local, twin *corev1.Pod, env planEnv) step {
 			return plan(local, nil, env)
 		}
 		return planOrphan(twin)
+	case env.result != nil:
+		return planResult(local, env)
 	case env.recreateIn < 0 && !podstatus.IsTerminal(local):
 		return planRecreate(local, env.apiNow())
 	case local.DeletionTimestamp != nil:
@@ -211,7 +215,7 @@ func planTerminal(local, twin *corev1.Pod, env planEnv) step {
 		return step{kind: core.StepNone}
 	}
 	if podstatus.IsTerminal(twin) {
-		return planStatus(local, translate.PodStatus(local, twin, env.Env))
+		return planFinished(local, twin, env)
 	}
 	return planDeleteTwin(twin, time.Duration(ptr.Deref(twin.Spec.TerminationGracePeriodSeconds, 30))*time.Second)
 }
@@ -220,7 +224,7 @@ func planTerminal(local, twin *corev1.Pod, env planEnv) step {
 func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 	if core.HasStarted(local) && local.Spec.RestartPolicy != corev1.RestartPolicyAlways {
 		s := planStatus(local, translate.TwinDeletedStatus(local, metav1.NewTime(env.apiNow())))
-		s.confirmTwinGone = !env.sawTwinDeleted
+		s.confirmTwinGone = !env.sawTwinDeleted || env.peerLost // a lost peer may have recorded a result
 		return s
 	}
 	if env.deletionCause != nil && !env.peerLost { // the twin has terminated faster than it was reconciled
@@ -246,7 +250,15 @@ func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 		return step{kind: core.StepNone}
 	}
 
+	return planCreate(local, env)
+}
+
+// planCreate creates the twin of a local pod.
+func planCreate(local *corev1.Pod, env planEnv) step {
 	twin := translate.Twin(local, env.Env)
+	if awaitsResult(local) {
+		twin.Annotations[v1alpha1.AnnotationKeepResult] = "true"
+	}
 	if core.HasStarted(local) || env.sawTwinDeleted {
 		twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
 	}

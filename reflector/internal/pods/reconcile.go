@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/rules/removal"
@@ -40,7 +41,18 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 		return core.ReloadInterval, nil
 	}
 
+	return c.performStep(ctx, ns, k, local, twin)
+}
+
+// performStep plans and performs the next step for a pod that has a tenant namespace.
+func (c *Controller) performStep(ctx context.Context, ns *core.RemoteNamespace, k core.Key, local, twin *corev1.Pod) (time.Duration, error) {
 	env := c.podEnv(ns, local, twin)
+	result, wait, err := c.deletedTwinResult(ctx, ns, local, twin, env)
+	if err != nil || wait > 0 {
+		return wait, err
+	}
+
+	env.result = result
 	next, requeueAfter := c.planPod(ns, k, local, twin, env)
 	if next.err != nil {
 		c.home.Config.Log.Error("cannot plan the next step for a pod", zap.String("node", c.pair.Config.Node),
@@ -69,7 +81,7 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 		return core.Earliest(wait, requeueAfter), err
 	}
 
-	err := c.apply(ctx, ns, local, twin, next)
+	err = c.apply(ctx, ns, local, twin, next)
 	if err == nil {
 		c.history.recordPatch(k, next, env.now)
 		return requeueAfter, nil
@@ -103,7 +115,12 @@ func (c *Controller) applyCreate(ctx context.Context, ns *core.RemoteNamespace, 
 	if next.markUsed, err = c.volumes.ConfirmMounts(ctx, c.pair, local, next.twin); err != nil {
 		return 0, err
 	}
-	if err := c.apply(ctx, ns, local, nil, next); err != nil {
+
+	err = c.apply(ctx, ns, local, nil, next)
+	if !apierrors.IsForbidden(err) { // after a timeout, the twin may exist too
+		c.expectResult(local)
+	}
+	if err != nil {
 		return c.handleCreateError(ctx, ns, local, next.twin, err)
 	}
 
