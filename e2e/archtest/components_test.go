@@ -73,8 +73,8 @@ func components() []component {
 			"internal/cost", "internal/runtime/loop", "internal/runtime/metrics", "peering/v1alpha1",
 		},
 			"meter counts cost, and is given the changes of pods and Peerings"},
-		{"internal/runtime/eviction", []string{"internal/rules/removal"}, library},
-		{"internal/rules/removal", []string{"internal/rules/podstatus"}, "removal is pure: the controller and the CLI share it"},
+		{"internal/runtime/eviction", []string{"internal/rules/removal", "peering/v1alpha1"}, library},
+		{"internal/rules/removal", nil, "removal is pure: the controller and the CLI share it"},
 		{"internal/evacuation", []string{
 			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/removal", "internal/runtime/eviction",
 			"internal/state", "peering/policy", "peering/v1alpha1", "provider/placement", "provider/placement/migration",

@@ -1,4 +1,4 @@
-// Package evacuation empties the virtual nodes of a peer. It reads the input of removal.Vacate, for `spillway drain` and
+// Package evacuation empties the virtual nodes of a peer. It reads the input of placement.Vacate, for `spillway drain` and
 // for the removal of a Peering, and carries out the steps of the latter.
 //
 // It reads from the API server and keeps no cache, because a peer is left rarely.
@@ -30,7 +30,7 @@ import (
 // stepsTimeout limits how long a pass starts new requests, because other Peerings wait for it.
 const stepsTimeout = 2 * time.Second
 
-// Options are the circumstances of a pass. removal.Departure describes Unreachable and Force.
+// Options are the circumstances of a pass. placement.Departure describes Unreachable and Force.
 type Options struct {
 	Peer               string
 	Unreachable, Force bool
@@ -47,7 +47,7 @@ type Result struct {
 // IsStuck reports whether a pod is held because its replacement cannot start.
 func (r Result) IsStuck() bool {
 	for _, cause := range r.Held {
-		if cause == string(removal.HoldNoPlace) || cause == string(removal.HoldStalled) {
+		if placement.Hold(cause).YieldsToForce() {
 			return true
 		}
 	}
@@ -70,21 +70,23 @@ func (e Evacuator) Pass(ctx context.Context, opts Options, now time.Time) (Resul
 		return Result{}, err
 	}
 
-	d := removal.Departure{Pods: e.userPods(live, nodes), Unreachable: true}
+	d := placement.Departure{Pods: e.userPods(live, nodes), Unreachable: true}
 	if !opts.Unreachable {
 		d = ReadDeparture(live, e.Client, d.Pods, now)
 		d.Stranded = func(pod *corev1.Pod) bool { return e.isStranded(live, opts, pod) }
+		d.Reserve = Reserver(live, d.Pods, func(namespace string) Places { return e.places(live, opts, namespace) }, now)
 	}
 	d.Force = opts.Force
+	d.Why = "This cluster no longer borrows from " + opts.Peer + "."
 
-	steps, held := removal.Vacate(d)
+	steps, held := placement.Vacate(d)
 	if err := live.Err(); err != nil {
 		return Result{}, err
 	}
 
 	result := Result{Left: len(steps), Held: e.apply(ctx, live, steps)}
 	for _, pod := range d.Pods {
-		if hold := held[pod.UID]; hold != "" && hold != removal.HoldTerminating {
+		if hold := held[pod.UID]; hold != "" && hold != placement.HoldTerminating {
 			result.Left++
 			result.Held[pod.Namespace+"/"+pod.Name] = string(hold)
 		}
@@ -131,10 +133,13 @@ func (e Evacuator) isStranded(live *state.Live, opts Options, pod *corev1.Pod) b
 		return opts.Force // the pod waits for no place, but no replacement will restore its budget either
 	}
 
+	return e.places(live, opts, pod.Namespace).WhyStranded(pod) != ""
+}
+
+func (e Evacuator) places(live *state.Live, opts Options, namespace string) Places {
 	nodes, _ := live.Nodes()
-	namespace, _ := e.Namespace(pod.Namespace)
-	places := Places{Peer: opts.Peer, Nodes: nodes, Namespace: namespace, Policies: e.Policies(pod.Namespace).WithoutPeer(opts.Peer)}
-	return places.WhyStranded(pod) != ""
+	object, _ := e.Namespace(namespace)
+	return Places{Peer: opts.Peer, Nodes: nodes, Namespace: object, Policies: e.Policies(namespace).WithoutPeer(opts.Peer)}
 }
 
 // apply carries out steps, and returns what blocks them by pod. The order is random, so that slow refusals cannot use up

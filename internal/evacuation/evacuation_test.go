@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -18,9 +19,9 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/provider/placement"
 )
 
 func ownedBy(name, kind, owner string) metav1.ObjectMeta {
@@ -28,12 +29,12 @@ func ownedBy(name, kind, owner string) metav1.ObjectMeta {
 		OwnerReferences: []metav1.OwnerReference{{Kind: kind, Name: owner, UID: types.UID(owner), Controller: new(true)}}}
 }
 
-// newClient has a Deployment with a budget, maxUnavailable: 2 and three Ready pods in the peer, beside a DaemonSet's pod.
+// newClient has a Deployment with a budget, strategy: Recreate and three Ready pods in the peer, beside a DaemonSet's pod.
 func newClient(nodeSelector map[string]string) *fake.Clientset {
 	objects := []runtime.Object{
 		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "far", Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}}},
 		&appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "web"}, Spec: appsv1.DeploymentSpec{
-			Strategy: appsv1.DeploymentStrategy{RollingUpdate: &appsv1.RollingUpdateDeployment{MaxUnavailable: new(intstr.FromInt32(2))}}}},
+			Strategy: appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}}},
 		&appsv1.ReplicaSet{ObjectMeta: ownedBy("web-7", "Deployment", "web"), Spec: appsv1.ReplicaSetSpec{Replicas: new(int32(3))}},
 		&policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "all"},
 			Spec: policyv1.PodDisruptionBudgetSpec{Selector: &metav1.LabelSelector{}}},
@@ -54,15 +55,16 @@ func newClient(nodeSelector map[string]string) *fake.Clientset {
 
 func TestPass_ExhaustedBudget(t *testing.T) {
 	const budget = "PodDisruptionBudget all"
-	const noPlace = string(removal.HoldNoPlace)
+	const waits = string(placement.HoldWorkload)
+	const noPlace = string(placement.HoldNoPlace)
 	pinned := map[string]string{v1alpha1.LabelPeer: "cloud"}
 	for name, row := range map[string]struct {
 		options      Options
 		nodeSelector map[string]string
 		held         []string // by ordinal; without any, the pods are deleted
 	}{
-		"replacements can start":         {held: []string{string(removal.HoldWorkload), budget, budget}},
-		"replacements can start, forced": {options: Options{Force: true}, held: []string{string(removal.HoldWorkload), budget, budget}},
+		"replacements can start":         {held: []string{waits, waits, budget}},
+		"replacements can start, forced": {options: Options{Force: true}, held: []string{waits, waits, budget}},
 		"no other place":                 {nodeSelector: pinned, held: []string{noPlace, noPlace, noPlace}},
 		"no other place, forced":         {options: Options{Force: true}, nodeSelector: pinned},
 		"unreachable":                    {options: Options{Unreachable: true}, held: []string{budget, budget, budget}},
@@ -110,5 +112,42 @@ func TestSelectedPeer(t *testing.T) {
 	pod.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration shop/go keeps 50% of deployment/web in cloud: this one goes to cloud"}
 	if got := SelectedPeer(pod); got != "" {
 		t.Errorf("Spillway's selector: %q", got)
+	}
+}
+
+func TestPass_WaitsForCapacity(t *testing.T) {
+	for freePods, want := range map[string]string{"0": string(placement.HoldCapacity), "1": "PodDisruptionBudget all"} {
+		t.Run(freePods, func(t *testing.T) {
+			client := newClient(nil)
+			err := client.Tracker().Add(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "near"}, Status: corev1.NodeStatus{
+				Allocatable: corev1.ResourceList{corev1.ResourcePods: resource.MustParse(freePods)},
+				Conditions:  []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
+			}})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			e := Evacuator{Client: client, Policies: func(string) policy.Set { return policy.Set{} },
+				Namespace: func(string) (*corev1.Namespace, bool) { return nil, false }}
+			got, err := e.Pass(t.Context(), Options{Peer: "cloud"}, time.Now())
+			if err != nil || got.Held["shop/web-2"] != want {
+				t.Errorf("got %v, %v; want that web-2 waits for %s", got.Held, err, want)
+			}
+		})
+	}
+}
+
+func TestWorkloadOf_FullQuota(t *testing.T) {
+	three := corev1.ResourceList{corev1.ResourcePods: resource.MustParse("3")}
+	quotas := []corev1.ResourceQuota{{Status: corev1.ResourceQuotaStatus{Hard: three, Used: three}}}
+	set := &appsv1.ReplicaSet{Spec: appsv1.ReplicaSetSpec{Replicas: new(int32(3))}}
+	for maxUnavailable, stopsFirst := range map[string]bool{"25%": false, "1": true} {
+		t.Run(maxUnavailable, func(t *testing.T) {
+			rolling := &appsv1.RollingUpdateDeployment{MaxUnavailable: new(intstr.Parse(maxUnavailable))}
+			w := workloadOf(set, appsv1.DeploymentStrategy{RollingUpdate: rolling}, quotas)
+			if w.NoSurge != stopsFirst || (w.Refused == "") != stopsFirst {
+				t.Errorf("got %+v", w)
+			}
+		})
 	}
 }

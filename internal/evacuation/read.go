@@ -13,23 +13,23 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/internal/state"
+	"github.com/spillway-dev/spillway/provider/placement"
 )
 
 // ReadDeparture returns the Departure of pods, with their workloads and the other pods of their namespaces, as far as
 // those may be read. The caller checks live.Err.
-func ReadDeparture(live *state.Live, client kubernetes.Interface, pods []*corev1.Pod, now time.Time) removal.Departure {
+func ReadDeparture(live *state.Live, client kubernetes.Interface, pods []*corev1.Pod, now time.Time) placement.Departure {
 	leaving := sets.New[types.UID]()
 	namespaces := sets.New[string]()
 	for _, pod := range pods {
 		leaving.Insert(pod.UID)
-		if pod.DeletionTimestamp == nil && metav1.GetControllerOfNoCopy(pod) != nil {
+		if _, _, replaced := placement.ControllerOf(pod); replaced && pod.DeletionTimestamp == nil {
 			namespaces.Insert(pod.Namespace)
 		}
 	}
 
-	d := removal.Departure{Pods: slices.Clone(pods), Workloads: map[types.UID]removal.Workload{}, Now: now}
+	d := placement.Departure{Pods: slices.Clone(pods), Workloads: map[types.UID]placement.Workload{}, Now: now}
 	for namespace := range namespaces {
 		all, known := live.Pods(namespace)
 		if !known {
@@ -51,15 +51,16 @@ func ReadDeparture(live *state.Live, client kubernetes.Interface, pods []*corev1
 	return d
 }
 
-func readWorkloads(live *state.Live, client kubernetes.Interface, namespace string, into map[types.UID]removal.Workload) {
+func readWorkloads(live *state.Live, client kubernetes.Interface, namespace string, into map[types.UID]placement.Workload) {
 	apps := client.AppsV1()
 	all := metav1.ListOptions{}
 	statefulSets, _ := state.List[appsv1.StatefulSet](live, "StatefulSets", namespace, apps.StatefulSets(namespace).List, all)
 	deployments, _ := state.List[appsv1.Deployment](live, "Deployments", namespace, apps.Deployments(namespace).List, all)
 	replicaSets, _ := state.List[appsv1.ReplicaSet](live, "ReplicaSets", namespace, apps.ReplicaSets(namespace).List, all)
+	quotas, _ := state.List[corev1.ResourceQuota](live, "ResourceQuotas", namespace, client.CoreV1().ResourceQuotas(namespace).List, all)
 
 	for _, set := range statefulSets {
-		into[set.UID] = removal.Workload{Replicas: int(ptr.Deref(set.Spec.Replicas, 1)), StopsFirst: true,
+		into[set.UID] = placement.Workload{Kind: "StatefulSet", Replicas: ptr.Deref(set.Spec.Replicas, 1),
 			MinReady: time.Duration(set.Spec.MinReadySeconds) * time.Second}
 	}
 
@@ -68,16 +69,37 @@ func readWorkloads(live *state.Live, client kubernetes.Interface, namespace stri
 		if i := slices.IndexFunc(deployments, func(d *appsv1.Deployment) bool { return metav1.IsControlledBy(set, d) }); i >= 0 {
 			strategy = deployments[i].Spec.Strategy
 		}
-		into[set.UID] = workloadOf(set, strategy)
+		into[set.UID] = workloadOf(set, strategy, state.Values(quotas))
 	}
 }
 
-func workloadOf(set *appsv1.ReplicaSet, strategy appsv1.DeploymentStrategy) removal.Workload {
-	w := removal.Workload{Replicas: int(ptr.Deref(set.Spec.Replicas, 1)), StopsFirst: strategy.Type == appsv1.RecreateDeploymentStrategyType,
-		MinReady: time.Duration(set.Spec.MinReadySeconds) * time.Second}
-	if rolling := strategy.RollingUpdate; rolling != nil {
-		// The API server has validated the value.
-		w.MaxUnavailable, _ = intstr.GetScaledValueFromIntOrPercent(rolling.MaxUnavailable, w.Replicas, false)
+// workloadOf treats each ReplicaSet of a Deployment as a workload, so that a paused rollout holds no departure.
+// strategy is zero without a Deployment.
+func workloadOf(set *appsv1.ReplicaSet, strategy appsv1.DeploymentStrategy, quotas []corev1.ResourceQuota) placement.Workload {
+	w := placement.Workload{
+		Kind: "Deployment", Replicas: ptr.Deref(set.Spec.Replicas, 1), NoSurge: strategy.RollingUpdate == nil,
+		MinReady: time.Duration(set.Spec.MinReadySeconds) * time.Second,
+	}
+	if strategy == (appsv1.DeploymentStrategy{}) {
+		w.Kind = "ReplicaSet"
+	}
+
+	for _, c := range set.Status.Conditions {
+		if c.Type == appsv1.ReplicaSetReplicaFailure && c.Status == corev1.ConditionTrue {
+			w.Refused = c.Message
+		}
+	}
+
+	shortfall := placement.QuotaShortfall(quotas, &set.Spec.Template.Spec)
+	if w.NoSurge || shortfall == "" {
+		return w
+	}
+
+	// As in a rollout, maxUnavailable lets a pod free the quota for its replacement. The API server has validated it.
+	if spare, _ := intstr.GetScaledValueFromIntOrPercent(strategy.RollingUpdate.MaxUnavailable, int(w.Replicas), false); spare > 0 {
+		w.NoSurge = true
+	} else {
+		w.Refused = shortfall
 	}
 	return w
 }

@@ -21,9 +21,7 @@ import (
 // It handles pods by descending priority, then oldest first. Each decision reserves capacity and counts against limits
 // for the pods that follow, so all decisions of one call can be applied together.
 func Decide(in Input) Outcome {
-	p := &pass{in: in, snapshot: newNodeSnapshot(in), matches: map[string][]*candidatePod{}, namespaces: map[string]labels.Set{}}
-	p.policies = newPolicyStates(p)
-	p.accountPods()
+	p := newPass(in)
 	p.collectGroups()
 	p.recordFailingPlaces()
 	p.loadTakeBacks()
@@ -67,6 +65,13 @@ type pass struct {
 
 	matches    map[string][]*candidatePod // cache of affinityMatches
 	namespaces map[string]labels.Set      // cache of namespaceLabels
+}
+
+func newPass(in Input) *pass {
+	p := &pass{in: in, snapshot: newNodeSnapshot(in), matches: map[string][]*candidatePod{}, namespaces: map[string]labels.Set{}}
+	p.policies = newPolicyStates(p)
+	p.accountPods()
+	return p
 }
 
 // location is the scheduling state of a pod.
@@ -215,18 +220,7 @@ func (c *candidatePod) isTerminating() bool { return c.DeletionTimestamp != nil 
 // isReleased reports whether the pod was released from its ReplicaSet.
 func (c *candidatePod) isReleased() bool { return c.Labels[v1alpha1.LabelMoving] != "" }
 
-// owner returns the UID of the controller that replaces the pod, or the pod's own UID if it has none.
-func (c *candidatePod) owner() types.UID {
-	if uid := c.Labels[v1alpha1.LabelMoving]; uid != "" {
-		return types.UID(uid)
-	}
-	for i := range c.OwnerReferences {
-		if o := &c.OwnerReferences[i]; o.Controller != nil && *o.Controller {
-			return o.UID
-		}
-	}
-	return c.UID
-}
+func (c *candidatePod) owner() types.UID { return controllerUID(c.Pod.Pod) }
 
 // unschedulableCondition returns the PodScheduled condition if the scheduler found no node for the pod, or nil.
 func (c *candidatePod) unschedulableCondition() *corev1.PodCondition {

@@ -1,6 +1,9 @@
-// Package placement decides which pods overflow to which pool of a peer, are taken back or leave it (Decide), and which
-// pods of a workload move next (Next). It is pure: all input, including the time, is passed as arguments, and the order
-// of lists does not matter. Package placer collects the input and applies the decisions.
+// Package placement is the planner for pods that change their place. Decide says which pods overflow to which pool of a
+// peer, are taken back or leave it, and Vacate how a peer is emptied. Whatever the cause, Next says which of a
+// workload's pods move now, and so keeps it available.
+//
+// The package is pure: all input, including the time, is passed as arguments, and the order of lists does not matter.
+// Packages placer and evacuation collect the input, and eviction.Remove carries out each removal.
 //
 // History is not persisted. A new process waits for the stabilization window again, so it never moves a pod early. The
 // state of a move is on the pod, so a new process resumes it.

@@ -5,10 +5,12 @@ import (
 	"slices"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -63,7 +65,8 @@ type DesiredPlacement struct {
 	Count int
 	// Only, if not nil, lists the UIDs of the pods that may move, in order of preference.
 	Only []types.UID
-	// AtOnce is the maximum number of concurrent moves. It is at least 1.
+	// AtOnce is the maximum number of concurrent moves. It is at least 1. The Ready pods of StatefulSets, and of
+	// Deployments without surge, move one at a time.
 	AtOnce int
 	// Back marks a rollback, in which pods that are not Ready move even during a rolling update.
 	Back bool
@@ -99,6 +102,37 @@ type Move struct {
 	Why string
 }
 
+// StopsFirst reports whether the move stops a pod that serves before its replacement exists. It must wait until there is
+// capacity for that replacement.
+func (m Move) StopsFirst() bool { return m.Kind == Evict && Ready(m.Pod) && !Released(m.Pod) }
+
+// Step returns the request that carries out a Release or an Evict.
+//
+// A Release changes the pod's pod-template-hash label. The ReplicaSet then orphans the pod and creates a replacement.
+// Services still select the pod, because their selectors do not use that label.
+func (m Move) Step() removal.Step {
+	switch {
+	case m.Unwanted:
+		return removal.Step{Pod: m.Pod, Method: removal.Delete, IfUnchanged: true}
+	case m.Kind != Release:
+		return removal.Step{Pod: m.Pod, Method: removal.Evict, IfUnchanged: Released(m.Pod)} // it may have been restored
+	}
+
+	moving, _ := json.Marshal(m.Moving) // cannot fail
+	return removal.Step{
+		Pod: m.Pod, Method: removal.Release,
+		Labels: map[string]string{
+			appsv1.DefaultDeploymentUniqueLabelKey: m.Moving.Hash + MovingSuffix,
+			v1alpha1.LabelMoving:                   string(controllerUID(m.Pod)),
+		},
+		Annotations: map[string]string{
+			v1alpha1.AnnotationMoving: string(moving), v1alpha1.AnnotationPlacement: m.Why,
+			// Without an owner, Argo CD would take the pod for an object of its application that is no longer in Git.
+			"argocd.argoproj.io/compare-options": "IgnoreExtraneous", "argocd.argoproj.io/sync-options": "Prune=false",
+		},
+	}
+}
+
 // Next returns the moves that bring a workload closer to the desired placement. Where possible, it keeps the number of
 // Ready pods at the replica count. It returns no moves if the placement is reached or moves are in progress. done is
 // true if the placement is reached and all pods are Ready.
@@ -106,8 +140,11 @@ type Move struct {
 // Next is stateless. It reads the moves in progress from the pods, so another process can continue after a crash. The
 // same pods yield the same moves, so a stale cache repeats a move instead of starting an additional one.
 func Next(w Workload, desired DesiredPlacement, now time.Time) (moves []Move, done bool) {
-	v := newMoveView(w, desired, now)
-	if w.Kind == kindStatefulSet {
+	return newMoveView(w, desired, now).next()
+}
+
+func (v *moveView) next() (moves []Move, done bool) {
+	if v.Kind == kindStatefulSet {
 		return v.nextForStatefulSet()
 	}
 	return v.nextForReplicaSet()
@@ -130,7 +167,10 @@ func CleanupMoves(w Workload, now time.Time) []Move {
 	return v.evictReleased()
 }
 
-const kindStatefulSet = "StatefulSet"
+const (
+	kindDeployment  = "Deployment"
+	kindStatefulSet = "StatefulSet"
+)
 
 // ControllerOf returns the controller that replaces a pod, if one does. That of a released pod is its former ReplicaSet.
 func ControllerOf(pod *corev1.Pod) (kind, name string, found bool) {

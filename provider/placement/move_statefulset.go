@@ -13,8 +13,10 @@ func (v *moveView) nextForStatefulSet() ([]Move, bool) {
 	if v.remaining() <= 0 || len(v.leaving) == 0 {
 		return nil, settled
 	}
+
 	first := v.leaving[0]
-	if !settled && (v.anyTerminating || Ready(first.Pod)) {
+	available := settled && v.available() == owned
+	if !available && (v.anyTerminating || Ready(first.Pod)) {
 		return nil, false
 	}
 	return []Move{{Kind: Evict, Pod: first.Pod, Why: v.desired.Why}}, false

@@ -139,12 +139,17 @@ func (v *moveView) isUnwanted(m Member) bool {
 }
 
 // startMoves starts moves up to the concurrency limit. A move has an outgoing pod until that pod is gone, and an
-// incoming pod until the replacement is Ready. The two overlap, so the number of moves in progress is the larger count.
+// incoming pod until the replacement is available. The two overlap, so the number of moves in progress
+// is the larger count.
 func (v *moveView) startMoves() []Move {
-	_, ready := v.owned()
-	remaining := v.remaining()
 	atOnce := max(1, v.desired.AtOnce)
-	incoming := int(v.Replicas) - ready
+	readyAtOnce := atOnce
+	if v.NoSurge && v.Kind == kindDeployment {
+		readyAtOnce = 1
+	}
+
+	remaining := v.remaining()
+	incoming := int(v.Replicas) - v.available()
 	outgoing := len(v.released) + v.terminating
 	terminating := v.terminating
 	var moves []Move
@@ -158,7 +163,7 @@ func (v *moveView) startMoves() []Move {
 			}
 			terminating++
 			moves = append(moves, Move{Kind: Evict, Pod: m.Pod, Why: v.desired.Why})
-		case max(outgoing, incoming) >= atOnce:
+		case max(outgoing, incoming) >= readyAtOnce:
 			return moves
 		default:
 			moves = append(moves, v.moveReadyPod(m))

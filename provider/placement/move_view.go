@@ -8,6 +8,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -23,6 +24,8 @@ type moveView struct {
 	desired DesiredPlacement
 	now     time.Time
 
+	rank map[types.UID]int // the position in DesiredPlacement.Only, from 1
+
 	arrived     []Member // owned, at the destination
 	leaving     []Member // owned and allowed to move, in the order in which they do
 	staying     []Member // owned, not at the destination, and not in DesiredPlacement.Only
@@ -35,7 +38,11 @@ type moveView struct {
 
 // newMoveView groups and sorts the members, so that their order in w does not matter.
 func newMoveView(w Workload, desired DesiredPlacement, now time.Time) *moveView {
-	v := &moveView{Workload: w, desired: desired, now: now}
+	v := &moveView{Workload: w, desired: desired, now: now, rank: make(map[types.UID]int, len(desired.Only))}
+	for i, uid := range desired.Only {
+		v.rank[uid] = i + 1
+	}
+
 	for _, m := range w.Members {
 		switch {
 		case podstatus.IsTerminal(m.Pod):
@@ -50,7 +57,7 @@ func newMoveView(w Workload, desired DesiredPlacement, now time.Time) *moveView 
 			v.unplaced = append(v.unplaced, m)
 		case m.Place == desired.To:
 			v.arrived = append(v.arrived, m)
-		case desired.Only != nil && !slices.Contains(desired.Only, m.UID):
+		case desired.Only != nil && v.rank[m.UID] == 0:
 			v.staying = append(v.staying, m)
 		default:
 			v.leaving = append(v.leaving, m)
@@ -78,7 +85,7 @@ func (v *moveView) compareLeaving(a, b Member) int {
 	}
 
 	return cmp.Or(
-		cmp.Compare(slices.Index(v.desired.Only, a.UID), slices.Index(v.desired.Only, b.UID)),
+		cmp.Compare(v.rank[a.UID], v.rank[b.UID]),
 		b.CreationTimestamp.Compare(a.CreationTimestamp.Time),
 		cmp.Compare(a.Name, b.Name),
 	)
@@ -110,7 +117,7 @@ func (v *moveView) owned() (all, ready int) {
 func (v *moveView) available() (n int) {
 	for _, members := range [][]Member{v.arrived, v.leaving, v.staying, v.unplaced} {
 		for _, m := range members {
-			if Ready(m.Pod) && !v.now.Before(readySince(m.Pod).Add(v.MinReady)) {
+			if Ready(m.Pod) && (v.MinReady == 0 || !v.now.Before(readySince(m.Pod).Add(v.MinReady))) {
 				n++
 			}
 		}

@@ -65,7 +65,7 @@ func (b *burstController) groupByWorkload(g *burstInput, decisions []placement.D
 func desiredFor(workload placement.Workload, d placement.Decision, maxReturns int) placement.DesiredPlacement {
 	desired := placement.DesiredPlacement{To: placement.Home, Count: int(workload.Replicas), AtOnce: maxReturns, Why: d.Message}
 	if d.Action == placement.Leave {
-		desired.To = anyAllowedPlace
+		desired.To = placement.AnyAllowedPlace
 		desired.AtOnce = max(1, int(workload.Replicas)/misfitDivisor)
 	}
 	if workload.NoSurge {

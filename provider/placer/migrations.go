@@ -64,7 +64,7 @@ type migrationController struct {
 	written       map[types.UID]writtenStatus
 	expectations  map[types.UID]pendingWrite
 	checkFailedAt map[types.UID]time.Time // when the input for the checks could not be read
-	refused       map[types.UID]bool      // Migrations whose last move was refused
+	held          map[types.UID]heldMoves // by Migration, from the last pass
 	obstacleFor   func(types.UID) string  // explains why a pod cannot be moved
 
 	mu     sync.Mutex
@@ -81,7 +81,7 @@ func newMigrationController(cfg Config, caches migrationCaches, mover Mover) *mi
 	m := &migrationController{
 		cfg: cfg, caches: caches, mover: mover, gates: newGateRunner(cfg), wakeCh: make(chan struct{}, 1),
 		written: map[types.UID]writtenStatus{}, expectations: map[types.UID]pendingWrite{}, checkFailedAt: map[types.UID]time.Time{},
-		refused: map[types.UID]bool{}, obstacleFor: func(types.UID) string { return "" }, loadNetwork: newNetworkLoader(cfg),
+		held: map[types.UID]heldMoves{}, obstacleFor: func(types.UID) string { return "" }, loadNetwork: newNetworkLoader(cfg),
 	}
 
 	migrations, errMigrations := client.NewMigrations(cfg.REST)
@@ -163,7 +163,7 @@ func (m *migrationController) isMoving(w placement.Workload) bool {
 func (m *migrationController) reconcileAll(ctx context.Context, all []*v1alpha1.Migration) {
 	all = m.latest(all)
 	pass := migrationPass{all: all, owners: migrationOwners(all), gated: map[string][]*corev1.Pod{}, moving: map[string]bool{},
-		pvcs: m.pvcsByNamespace(all)}
+		pvcs: m.pvcsByNamespace(all), capacity: sync.OnceValue(m.freeCapacity)}
 	transfersKnown := m.transfersKnown() // before the list, which is incomplete until then
 	pass.transfers = byMigration(m.transfers.cache.List())
 	if len(all) > 0 {
@@ -200,6 +200,8 @@ type migrationPass struct {
 
 	pvcs      map[string][]*corev1.PersistentVolumeClaim // by namespace; only for Migrations with spec.volumes
 	transfers map[types.UID][]*v1alpha1.VolumeTransfer   // by Migration
+
+	capacity func() *placement.Capacity // computed on first use
 }
 
 // markMoving records the workloads that a Migration moves. While it waits for a data residency rule, Sweep evicts the
@@ -290,11 +292,7 @@ func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migrat
 	}
 
 	m.syncTransfers(ctx, mg, view)
-	refused := false
-	for _, w := range placements {
-		refused = m.applyPlacement(ctx, w) || refused
-	}
-	m.refused[mg.UID] = refused
+	m.held[mg.UID] = m.applyPlacements(ctx, placements, pass)
 }
 
 // pauseIfUnreadable returns a paused copy of a Migration that has an unreadable field, and otherwise the Migration
@@ -337,8 +335,8 @@ func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, 
 	}
 
 	v.Gate, v.Restarted = m.gates.view(mg)
-	v.Budget = m.refused[mg.UID]
-	v.Stays = m.firstObstacle(v.Workloads)
+	v.Budget = m.held[mg.UID].refused
+	v.Stays = cmp.Or(m.firstObstacle(v.Workloads), m.held[mg.UID].noCapacity)
 	return v, v.Workloads
 }
 
@@ -366,32 +364,6 @@ func (m *migrationController) workload(namespace string, name v1alpha1.WorkloadN
 		}
 	}
 	return w, true
-}
-
-// applyPlacement applies the next moves toward a desired placement, and reports whether any was refused.
-func (m *migrationController) applyPlacement(ctx context.Context, w migration.WorkloadPlacement) (refused bool) {
-	if m.isStale(w.Workload) {
-		return false
-	}
-	moves, _ := placement.Next(w.Workload, w.Wish, m.cfg.Clock.Now())
-	for _, move := range moves {
-		refused = m.move(ctx, move) || refused
-	}
-	return refused
-}
-
-// move applies one move, and reports whether a PodDisruptionBudget or another obstacle refused it.
-func (m *migrationController) move(ctx context.Context, move placement.Move) (refused bool) {
-	refused, err := m.mover.Move(ctx, move)
-	recordMove(move.Kind, causeMigration, refused, err)
-	if err != nil && ctx.Err() == nil {
-		m.cfg.Log.Warn("pod not moved", zap.String("namespace", move.Pod.Namespace), zap.String("name", move.Pod.Name),
-			zap.String("step", string(move.Kind)), zap.Error(err))
-	}
-	if !refused && err == nil {
-		m.expectations[move.Pod.UID] = pendingWrite{move.Pod.ResourceVersion, m.cfg.Clock.Now()}
-	}
-	return refused
 }
 
 // unpeered returns the Migration's peers that this cluster no longer borrows from. While that is unknown, it returns
@@ -437,7 +409,7 @@ func (m *migrationController) prune(all []*v1alpha1.Migration) {
 	}
 	maps.DeleteFunc(m.written, func(uid types.UID, _ writtenStatus) bool { return !live[uid] })
 	maps.DeleteFunc(m.checkFailedAt, func(uid types.UID, _ time.Time) bool { return !live[uid] })
-	maps.DeleteFunc(m.refused, func(uid types.UID, _ bool) bool { return !live[uid] })
+	maps.DeleteFunc(m.held, func(uid types.UID, _ heldMoves) bool { return !live[uid] })
 	maps.DeleteFunc(m.expectations,
 		func(_ types.UID, t pendingWrite) bool { return m.cfg.Clock.Since(t.at) >= migrationExpectationsTimeout })
 	m.gates.prune(live)

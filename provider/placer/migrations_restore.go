@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
@@ -34,7 +35,7 @@ func (m *migrationController) recordFinalStatus(ctx context.Context, mg *v1alpha
 	if err == nil {
 		_, err = m.client(mg.Namespace).Patch(ctx, mg.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	}
-	if err != nil && !isGone(err) && ctx.Err() == nil {
+	if err != nil && !eviction.IsObsolete(err) && ctx.Err() == nil {
 		m.checkFailedAt[mg.UID] = m.cfg.Clock.Now()
 		m.cfg.Log.Warn("cannot annotate Migration", zap.String("namespace", mg.Namespace), zap.String("name", mg.Name), zap.Error(err))
 	}

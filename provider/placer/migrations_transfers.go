@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -193,7 +194,7 @@ func (m *migrationController) updateTransfer(ctx context.Context, u migration.Tr
 		_, err = m.transfers.client.Patch(ctx, u.Transfer.Name, types.MergePatchType, patch,
 			metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	}
-	if err != nil && !isGone(err) && ctx.Err() == nil {
+	if err != nil && !eviction.IsObsolete(err) && ctx.Err() == nil {
 		m.cfg.Log.Warn("cannot update VolumeTransfer", zap.String("name", u.Transfer.Name), zap.Error(err))
 	}
 }

@@ -10,18 +10,13 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
-	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-const (
-	// misfitDivisor limits the misfits that move at once to a tenth of their workload.
-	misfitDivisor = 10
-	// anyAllowedPlace is the destination of a misfit, for which the scheduler chooses. No peer can have that name.
-	anyAllowedPlace = "an allowed place"
-)
+// misfitDivisor limits the misfits that move at once to a tenth of their workload.
+const misfitDivisor = 10
 
 // misfit returns why a pod on a virtual node must leave it because of misfits: Evict, or "".
 func (c *Config) misfit(pod *corev1.Pod) string {
@@ -75,7 +70,7 @@ func (b *burstController) waitsInForbiddenPlace(pod *placement.Pod, set policy.S
 // evictOtherMisfits evicts the misfits that placement.Next cannot move, because they belong to no ReplicaSet or
 // StatefulSet. pods are all pods of the cluster.
 func (b *burstController) evictOtherMisfits(ctx context.Context, pods []*corev1.Pod, decisions []placement.Decision, w *requeue) {
-	departure := removal.Departure{Now: w.now}
+	departure := placement.Departure{Now: w.now}
 	byPod := map[types.UID]placement.Decision{}
 	for _, d := range decisions {
 		owner := metav1.GetControllerOfNoCopy(d.Pod)
@@ -91,7 +86,7 @@ func (b *burstController) evictOtherMisfits(ctx context.Context, pods []*corev1.
 	}
 
 	departure.Others = slices.DeleteFunc(slices.Clone(pods), func(pod *corev1.Pod) bool { return byPod[pod.UID].Pod != nil })
-	steps, _ := removal.Vacate(departure)
+	steps, _ := placement.Vacate(departure)
 	for _, step := range steps {
 		b.move(ctx, placement.Move{Kind: placement.Evict, Pod: step.Pod}, byPod[step.Pod.UID], w)
 	}

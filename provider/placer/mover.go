@@ -3,9 +3,7 @@ package placer
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -16,7 +14,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
@@ -56,40 +53,25 @@ func (m *mover) Move(ctx context.Context, move placement.Move) (refused bool, er
 	return false, fmt.Errorf("move pod %s/%s: unknown kind of move %q", move.Pod.Namespace, move.Pod.Name, move.Kind)
 }
 
-// release changes the pod's pod-template-hash label. The ReplicaSet then orphans the pod and creates a replacement.
-// Services still select the pod, because their selectors do not use that label.
 func (m *mover) release(ctx context.Context, move placement.Move) error {
 	if move.Moving == nil {
 		return fmt.Errorf("release pod %s/%s: Move.Moving is nil", move.Pod.Namespace, move.Pod.Name)
 	}
-
-	owner := metav1.GetControllerOfNoCopy(move.Pod)
-	if owner == nil {
+	if metav1.GetControllerOfNoCopy(move.Pod) == nil {
 		return nil // already released
 	}
 
-	moving, err := json.Marshal(move.Moving)
+	err := eviction.Remove(ctx, m.client, move.Step())
+	if eviction.IsObsolete(err) {
+		return nil
+	}
 	if err != nil {
 		return fmt.Errorf("release pod %s/%s: %w", move.Pod.Namespace, move.Pod.Name, err)
 	}
 
-	patched, err := m.patch(ctx, move.Pod, metadataPatch{
-		Labels: map[string]*string{
-			appsv1.DefaultDeploymentUniqueLabelKey: new(move.Moving.Hash + placement.MovingSuffix),
-			v1alpha1.LabelMoving:                   new(string(owner.UID)),
-		},
-		Annotations: map[string]*string{
-			v1alpha1.AnnotationMoving: new(string(moving)), v1alpha1.AnnotationPlacement: new(move.Why),
-			// Without an owner, Argo CD would take the pod for an object of its application that is no longer in Git.
-			"argocd.argoproj.io/compare-options": new("IgnoreExtraneous"), "argocd.argoproj.io/sync-options": new("Prune=false"),
-		},
-	})
-	if patched {
-		m.events.Event(move.Pod, corev1.EventTypeNormal, ReasonMoving,
-			fmt.Sprintf("The pod moves to %s, and is evicted once its replacement is Ready. %s", describePlace(move.Moving.To), move.Why))
-	}
-
-	return err
+	m.events.Event(move.Pod, corev1.EventTypeNormal, ReasonMoving,
+		fmt.Sprintf("The pod moves to %s, and is evicted once its replacement is Ready. %s", describePlace(move.Moving.To), move.Why))
+	return nil
 }
 
 // restore resets a released pod's label. It lowers the deletion cost of the surplus pod first, so that the ReplicaSet
@@ -131,10 +113,9 @@ func (m *mover) evict(ctx context.Context, move placement.Move) (refused bool, e
 		return false, fmt.Errorf("get pod %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
 
-	step := removal.Step{Pod: current, Method: removal.Evict, IfUnchanged: true}
-	if move.Unwanted {
-		step.Method = removal.Delete
-	}
+	step := move.Step()
+	step.Pod = current
+	step.IfUnchanged = true
 
 	err = eviction.Remove(ctx, m.client, step)
 	switch {
@@ -177,26 +158,13 @@ func (m *mover) patch(ctx context.Context, pod *corev1.Pod, meta metadataPatch) 
 
 	_, err = m.client.CoreV1().Pods(pod.Namespace).Patch(ctx, pod.Name, types.MergePatchType, body,
 		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
-	if isGone(err) {
+	if eviction.IsObsolete(err) {
 		return false, nil
 	}
 	if err != nil {
 		return false, fmt.Errorf("patch pod %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
 	return true, nil
-}
-
-// isGone reports whether an error means that the pod was deleted, recreated or changed. The API server rejects a patch
-// with another UID as invalid.
-func isGone(err error) bool {
-	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
-		return true
-	}
-	var status apierrors.APIStatus
-	if !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.Status().Details == nil {
-		return false
-	}
-	return slices.ContainsFunc(status.Status().Details.Causes, func(c metav1.StatusCause) bool { return c.Field == "metadata.uid" })
 }
 
 func describePlace(place string) string {

@@ -90,10 +90,11 @@ func TestMover_Move(t *testing.T) {
 	}{
 		"release": {
 			move: placement.Move{Kind: placement.Release, Pod: owned(), Moving: moving, Why: "Step 1."},
-			writes: []string{`patch web-0 {"metadata":{"uid":"web-0","labels":{"pod-template-hash":"1a-moving","spillway.dev/moving":"web-1a"},` +
+			writes: []string{`patch web-0 {"metadata":{` +
 				`"annotations":{"argocd.argoproj.io/compare-options":"IgnoreExtraneous","argocd.argoproj.io/sync-options":"Prune=false",` +
 				`"spillway.dev/moving":"{\"controller\":\"web-1a\",\"hash\":\"1a\",\"to\":\"west\",\"why\":\"Step 1.\",` +
-				`\"at\":\"2026-01-02T15:04:05Z\"}","spillway.dev/placement":"Step 1."}}}`},
+				`\"at\":\"2026-01-02T15:04:05Z\"}","spillway.dev/placement":"Step 1."},` +
+				`"labels":{"pod-template-hash":"1a-moving","spillway.dev/moving":"web-1a"},"uid":"web-0"}}`},
 			events: []string{"Normal Moving The pod moves to west, and is evicted once its replacement is Ready. Step 1."},
 		},
 		"released already": {move: placement.Move{Kind: placement.Release, Pod: released(), Moving: moving}},

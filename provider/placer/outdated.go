@@ -82,7 +82,7 @@ func (p *Placer) checkChanges(ctx context.Context, changes *recentChanges) {
 			continue // one list of the whole cluster is enough
 		}
 
-		if err := p.evictOutdated(ctx, namespace, propagated); err != nil && ctx.Err() == nil {
+		if err := p.evictOutdated(ctx, namespace, propagated, changes); err != nil && ctx.Err() == nil {
 			p.cfg.Log.Warn("pending pods not listed", zap.String("namespace", namespace), zap.Error(err))
 			changes.record(namespace, p.cfg.Clock.Now())
 		}
@@ -91,7 +91,7 @@ func (p *Placer) checkChanges(ctx context.Context, changes *recentChanges) {
 
 // evictOutdated evicts the outdated pods of a namespace. Those that predate their policy wait until it has propagated,
 // because the webhook is not registered for a namespace before its first policy.
-func (p *Placer) evictOutdated(ctx context.Context, namespace string, propagated bool) error {
+func (p *Placer) evictOutdated(ctx context.Context, namespace string, propagated bool, changes *recentChanges) error {
 	steersNewPods := propagated && p.cfg.Unsteered == ""
 	unscheduled := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", "").String()}
 	return informer.Each(ctx, p.cfg.Client.CoreV1().Pods(namespace).List, unscheduled, func(pod *corev1.Pod) bool {
@@ -101,8 +101,13 @@ func (p *Placer) evictOutdated(ctx context.Context, namespace string, propagated
 			return true
 		}
 
-		err := eviction.Remove(ctx, p.cfg.Client, removal.Step{Pod: pod, Method: removal.Evict, IfUnchanged: true})
-		if err != nil && !eviction.IsObsolete(err) && ctx.Err() == nil {
+		err := eviction.Remove(ctx, p.cfg.Client, removal.ReplaceUnbound(pod))
+		if err == nil {
+			return true
+		}
+
+		changes.record(pod.Namespace, p.cfg.Clock.Now()) // to try again
+		if !eviction.IsObsolete(err) && ctx.Err() == nil {
 			p.cfg.Log.Warn("outdated pending pod not evicted", zap.String("namespace", pod.Namespace),
 				zap.String("name", pod.Name), zap.Error(err))
 		}

@@ -36,16 +36,16 @@ func TestReplaceOutdated(t *testing.T) {
 
 	unchanged := func(*corev1.Pod) {}
 	for name, row := range map[string]struct {
-		set       policy.Set
-		change    func(*corev1.Pod)
-		evictions int
+		set    policy.Set
+		change func(*corev1.Pod)
+		writes int
 	}{
 		"no policy":                 {policy.Set{}, unchanged, 0},
 		"a first policy, Always":    {always, unchanged, 1},
 		"a first policy, Allowed":   {withPolicy(v1alpha1.OffloadAllowed), unchanged, 1},
 		"a first policy, Burst":     {withPolicy(v1alpha1.OffloadBurst), unchanged, 0},
 		"a first policy, Never":     {withPolicy(v1alpha1.OffloadNever), unchanged, 0},
-		"a Job's pod":               {always, controlledBy("Job"), 0},
+		"a Job's pod":               {always, controlledBy("Job"), 2}, // its finalizer goes first
 		"a workflow's pod":          {always, controlledBy("Workflow"), 0},
 		"no scheduler has tried it": {always, func(pod *corev1.Pod) { pod.Status.Conditions = nil }, 0},
 		"its Migration exists":      {migrated, placedByMigration, 0},
@@ -65,8 +65,8 @@ func TestReplaceOutdated(t *testing.T) {
 				defer cancel()
 
 				p.replaceOutdated(ctx)
-				if len(*writes) != row.evictions || len(client.Actions()) != 1+row.evictions {
-					t.Errorf("%d requests with the writes %q, want one list and %d evictions", len(client.Actions()), *writes, row.evictions)
+				if len(*writes) != row.writes || len(client.Actions()) != 1+row.writes {
+					t.Errorf("%d requests with the writes %q, want one list and %d writes", len(client.Actions()), *writes, row.writes)
 				}
 			})
 		})

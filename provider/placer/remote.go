@@ -49,7 +49,7 @@ func (p *Placer) mayHaveToLeave(ctx context.Context, pods []*corev1.Pod) bool {
 		since := conditionOf(pod, v1alpha1.PodConditionOffloaded).LastTransitionTime.Time
 		switch {
 		case placement.IsInactive(pod):
-		case p.cfg.misfit(pod) != "":
+		case p.cfg.misfit(pod) != "", placement.Released(pod): // an interrupted drain leaves released pods
 			return true
 		case !removal.CanTakeBack(pod) || p.cfg.Clock.Since(since) < waitingGrace:
 		case placement.GetsNoTwin(pod):

@@ -143,7 +143,7 @@ func (c *Caches) membersOf(rs *appsv1.ReplicaSet) []placement.Member {
 func (c *Caches) statefulSet(set *appsv1.StatefulSet) placement.Workload {
 	return placement.Workload{
 		Namespace: set.Namespace, Kind: kindStatefulSet, Name: set.Name, Replicas: replicasOf(set.Spec.Replicas),
-		Members: c.members(set.UID), Pinned: selectsPeer(&set.Spec.Template),
+		Members: c.members(set.UID), Pinned: selectsPeer(&set.Spec.Template), MinReady: time.Duration(set.Spec.MinReadySeconds) * time.Second,
 	}
 }
 

@@ -1,5 +1,5 @@
 // Package removal has the rules that every removal of a user's pod follows, whatever its cause. It is pure. Package
-// placement adds what needs the capacity of nodes, and eviction.Remove carries out each Step.
+// placement adds what depends on workloads and nodes, and eviction.Remove carries out each Step.
 package removal
 
 import (
@@ -27,6 +27,10 @@ const (
 	Delete Method = "Delete"
 	// ForceDelete ignores budgets, and removes the pod at once, even if its twin still runs.
 	ForceDelete Method = "ForceDelete"
+	// Untrack removes a Job's finalizer before it deletes the pod, so that the Job counts no failure.
+	Untrack Method = "Untrack"
+	// Release relabels a pod, so that its ReplicaSet replaces it while it still serves. A later step evicts it.
+	Release Method = "Release"
 )
 
 // Step is the removal of one pod. It never applies to a later pod of the same name.
@@ -35,6 +39,16 @@ type Step struct {
 	Method Method
 	// IfUnchanged restricts the step to this version of the pod, which may otherwise have started since the decision.
 	IfUnchanged bool
+	// Labels and Annotations are what Release sets.
+	Labels, Annotations map[string]string
+}
+
+// ReplaceUnbound returns the step for a pod that has no node, and that WhyNotReplaceable accepts.
+func ReplaceUnbound(pod *corev1.Pod) Step {
+	if IsJobPod(pod) {
+		return Step{Pod: pod, Method: Untrack, IfUnchanged: true}
+	}
+	return Step{Pod: pod, Method: Evict, IfUnchanged: true}
 }
 
 // IsRecreated reports whether the pod's controller replaces a deleted pod with one that can get another node. An unknown
@@ -80,13 +94,11 @@ func HasPVC(pod *corev1.Pod) bool {
 	})
 }
 
-// WhyNotReplaceable returns why the eviction of a pod would lose work, as a clause, or "" if it would not.
+// WhyNotReplaceable returns why the removal of an unbound pod would lose work, as a clause, or "" if it would not.
 func WhyNotReplaceable(pod *corev1.Pod) string {
 	switch {
 	case metav1.GetControllerOfNoCopy(pod) == nil:
 		return "it has no controller"
-	case IsJobPod(pod):
-		return "its Job would count a failure"
 	case !IsRecreated(pod):
 		return "its controller may not create another"
 	}

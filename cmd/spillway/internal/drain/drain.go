@@ -70,8 +70,8 @@ each pod can run elsewhere. It refuses if a pod has no controller, or if its rep
 use --force. It also refuses while the peer has the only current copy of a transferred volume, or a transfer is in
 progress, unless you use --discard-volumes. It never deletes a volume.
 
-A Deployment loses at most its maxUnavailable pods at a time, but at least one, and a StatefulSet one. The next pods
-wait until the replacements are Ready. With --force, they do not wait for replacements that cannot start.
+A Deployment's pod is evicted once its replacement is available. Pods of StatefulSets and of strategy: Recreate stop
+first, one at a time, once another place has capacity. With --force, no pod waits for a replacement that cannot start.
 
 Jobs restart their pods elsewhere. DaemonSet pods are ignored. The peer stays cordoned until you run
 spillway uncordon.`,

@@ -20,6 +20,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/evacuation"
 	"github.com/spillway-dev/spillway/internal/rules/removal"
 	"github.com/spillway-dev/spillway/internal/runtime/eviction"
+	"github.com/spillway-dev/spillway/internal/state"
+	"github.com/spillway-dev/spillway/provider/placement"
 )
 
 const (
@@ -43,7 +45,8 @@ type evictionTracker struct {
 	retryAt   map[types.UID]time.Time
 	blockedBy map[types.UID]string // what blocks the eviction, for messages
 	exists    map[types.UID]bool
-	planAt    time.Time // when the last plan expires
+	steps     map[types.UID]removal.Step // of the last plan
+	planAt    time.Time                  // when the last plan expires
 }
 
 func newEvictionTracker(pods []*corev1.Pod) *evictionTracker {
@@ -180,7 +183,7 @@ func (d *drainer) evictAll(ctx context.Context) (string, error) {
 func (d *drainer) evictDue(ctx context.Context, e *evictionTracker) error {
 	now := time.Now()
 	if !now.Before(e.planAt) && len(e.next(now, d.opts.maxConcurrent)) > 0 {
-		if err := d.holdPods(ctx, e); err != nil {
+		if err := d.replan(ctx, e); err != nil {
 			return err
 		}
 	}
@@ -193,12 +196,11 @@ func (d *drainer) evictDue(ctx context.Context, e *evictionTracker) error {
 	return nil
 }
 
-// holdPods blocks the pods that their workloads cannot spare, until the next plan. All others are evicted, because a
-// drain skips no budget even with --force.
-func (d *drainer) holdPods(ctx context.Context, e *evictionTracker) error {
+// replan decides each pod's next step, and blocks the pods that have none until the next plan.
+func (d *drainer) replan(ctx context.Context, e *evictionTracker) error {
 	pods := slices.DeleteFunc(slices.Clone(e.all), func(pod *corev1.Pod) bool { return !e.exists[pod.UID] })
 	live := d.home.Read(ctx)
-	departure := evacuation.ReadDeparture(live, d.home.Kube, pods, d.home.Clock.Now())
+	steps, held := placement.Vacate(d.readDeparture(live, pods))
 	switch {
 	case ctx.Err() != nil, pastDeadline(ctx):
 		return d.incompleteError(ctx, e.progress())
@@ -206,31 +208,63 @@ func (d *drainer) holdPods(ctx context.Context, e *evictionTracker) error {
 		return live.Err()
 	}
 
-	if d.opts.force { // otherwise checkSafe has found no stranded pod
-		departure.Force = true
-		departure.Stranded = func(pod *corev1.Pod) bool { return d.snapshot.strandedReason(pod) != "" }
+	e.planAt = time.Now().Add(planInterval)
+	e.steps = map[types.UID]removal.Step{}
+	for _, step := range steps {
+		e.steps[step.Pod.UID] = step
 	}
 
-	_, held := removal.Vacate(departure)
-	e.planAt = time.Now().Add(planInterval)
 	for _, pod := range pods {
-		if held[pod.UID] == "" || e.evicting[pod.UID] || d.snapshot.usesDiscardedVolume(pod) {
-			continue
+		switch hold := held[pod.UID]; {
+		case d.snapshot.usesDiscardedVolume(pod): // no replacement will start
+			delete(e.steps, pod.UID)
+		case hold == "" || e.evicting[pod.UID]:
+		case hold.YieldsToForce():
+			e.markBlocked(pod.UID, string(hold)+", unless you use --force", e.planAt)
+		default:
+			e.markBlocked(pod.UID, string(hold), e.planAt)
 		}
-
-		blocker := "replacements to become Ready"
-		if held[pod.UID] == removal.HoldStalled {
-			blocker = "replacements that cannot start, unless you use --force"
-		}
-		e.markBlocked(pod.UID, blocker, e.planAt)
 	}
 	return nil
 }
 
-// evict requests the eviction of one pod.
+func (d *drainer) readDeparture(live *state.Live, pods []*corev1.Pod) placement.Departure {
+	now := d.home.Clock.Now()
+	departure := evacuation.ReadDeparture(live, d.home.Kube, pods, now)
+	departure.Reserve = evacuation.Reserver(live, departure.Pods, d.snapshot.places, now)
+	departure.Why = "The peer " + d.opts.peer + " is being drained."
+	if d.opts.force { // otherwise checkSafe has found no stranded pod
+		departure.Force = true
+		departure.Stranded = func(pod *corev1.Pod) bool { return d.snapshot.strandedReason(pod) != "" }
+	}
+	return departure
+}
+
+// stepFor returns the next step of a pod that is not held. A drain skips no budget, even with --force.
+func (e *evictionTracker) stepFor(pod *corev1.Pod) removal.Step {
+	step, planned := e.steps[pod.UID]
+	if !planned || step.Method == removal.Delete {
+		return removal.Step{Pod: pod, Method: removal.Evict}
+	}
+	return step
+}
+
+// evict carries out the next step of one pod.
 func (d *drainer) evict(ctx context.Context, e *evictionTracker, pod *corev1.Pod) error {
-	err := eviction.Remove(ctx, d.home.Kube, removal.Step{Pod: pod, Method: removal.Evict})
+	step := e.stepFor(pod)
+	err := eviction.Remove(ctx, d.home.Kube, step)
+	if step.Method == removal.Release && apierrors.IsForbidden(err) {
+		d.steps.Note("Pod %s/%s stops before its replacement starts, because you may not patch it", pod.Namespace, pod.Name)
+		step.Method = removal.Evict
+		err = eviction.Remove(ctx, d.home.Kube, step)
+	}
+
 	switch {
+	case err == nil && step.Method == removal.Release:
+		d.steps.Changed = true
+		e.markBlocked(pod.UID, string(placement.HoldWorkload), e.planAt)
+	case step.IfUnchanged && apierrors.IsConflict(err):
+		e.markBlocked(pod.UID, string(placement.HoldWorkload), e.planAt)
 	case err == nil:
 		d.steps.Changed = true
 		e.markEvicted(pod.UID)

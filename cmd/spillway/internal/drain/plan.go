@@ -99,8 +99,12 @@ func planDrain(snap snapshot) drainPlan {
 
 // strandedReason returns why the replacement of pod could only run in the drained peer, or "".
 func (snap snapshot) strandedReason(pod *corev1.Pod) string {
-	ns := snap.namespaces[pod.Namespace]
-	return evacuation.Places{Peer: snap.peer, Nodes: snap.nodes, Namespace: ns.object, Policies: ns.policies}.WhyStranded(pod)
+	return snap.places(pod.Namespace).WhyStranded(pod)
+}
+
+func (snap snapshot) places(namespace string) evacuation.Places {
+	ns := snap.namespaces[namespace]
+	return evacuation.Places{Peer: snap.peer, Nodes: snap.nodes, Namespace: ns.object, Policies: ns.policies}
 }
 
 // lines returns the plan as text.

@@ -36,7 +36,7 @@ func (r *runner) printPendingPods() {
 		return
 	}
 
-	r.steps.Headline("Spillway does not replace these Pending pods. To apply the policy, create them or their Jobs again:")
+	r.steps.Headline("Spillway does not replace these Pending pods. To apply the policy, create them again:")
 	for _, pod := range pods[:min(len(pods), maxPendingPods)] {
 		r.steps.Note("pod/%s: %s", pod.Name, pod.StaysBecause)
 	}
