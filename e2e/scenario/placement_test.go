@@ -84,6 +84,7 @@ func (s *scenario) killRandomly(random *rand.Rand, times int) {
 // trackPods records the history of the namespace's pods, and logs it with diagnostics if the test fails.
 func (s *scenario) trackPods() *podhistory.Recorder {
 	s.Helper()
+	s.invariants = s.checkInvariants()
 	history := podhistory.New(s.consumer.Kube, s.ns)
 	s.startWatch(history.Run, history.Synced())
 	s.Cleanup(func() {

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/rand"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
+	"github.com/spillway-dev/spillway/e2e/invariants"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -39,6 +40,8 @@ type scenario struct {
 	*fixture
 	ctx context.Context // the test's context, but not canceled during cleanup
 	ns  string          // the test's namespace in the consumer
+
+	invariants *invariants.Recorder // set by trackPods
 }
 
 // newScenario takes a fixture from the pool, peers its clusters and creates a namespace with offloading enabled.

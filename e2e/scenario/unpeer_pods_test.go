@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -16,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/spillway-dev/spillway/e2e/invariants"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/podhistory"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -73,6 +75,8 @@ func TestUnpeerUnreachableStatefulSet(t *testing.T) {
 	if r := s.spillway(s.ctx, "unpeer", "--context", east, west); r.code == 0 || !strings.Contains(r.stderr, "3 pods of StatefulSets would run twice") {
 		t.Errorf("unpeer does not refuse: %s", r)
 	}
+
+	s.invariants.Waive(invariants.Waiver{Period: invariants.Period{From: time.Now()}, Namespace: s.ns, Peer: west})
 	if r := s.spillway(s.ctx, "unpeer", "--context", east, west, "--force"); r.code != 0 || !strings.Contains(r.stdout+r.stderr, "keep running") {
 		t.Fatalf("unpeer --force: %s", r)
 	}

@@ -14,6 +14,6 @@
 //	make soak ROUNDS=20
 //	make soak SEED=7 ROUNDS=1 RELEASE=previous
 //
-//suite:needs name=fixed cores=0.6 memory=3GiB takes=3m15s only=TestFixedSeed
-//suite:needs cores=0.6 memory=3GiB takes=13m
+//suite:needs presubmit name=fixed cores=0.9 memory=3GiB takes=3m15s only=TestFixedSeed
+//suite:needs cores=0.9 memory=3GiB takes=13m
 package soak
