@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// The pause after a pass of an evacuation is a multiple of its duration, within limits. A pass reads from the API
+	// The pause after a pass without progress is a multiple of its duration, within limits. A pass reads from the API
 	// server, and a budget can hold pods for days.
 	evacuationPauseFactor = 5
 	minEvacuationPause    = time.Second
@@ -58,6 +58,10 @@ func (c *Controller) evacuate(ctx context.Context, p *v1alpha1.Peering, usable b
 	}
 
 	pause := min(max(evacuationPauseFactor*time.Since(start), minEvacuationPause), maxEvacuationPause)
+	if result.Progressed {
+		pause = minEvacuationPause
+	}
+
 	c.evacuations[p.Name] = evacuationPass{options, result, time.Now().Add(pause)}
 	return c.evacuations[p.Name], nil
 }

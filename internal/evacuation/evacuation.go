@@ -42,6 +42,8 @@ type Result struct {
 	Left int
 	// Held maps the namespace/name of a pod to what it waits for.
 	Held map[string]string
+	// Progressed is true if a step was carried out.
+	Progressed bool
 }
 
 // IsStuck reports whether a pod is held because its replacement cannot start.
@@ -85,6 +87,7 @@ func (e Evacuator) Pass(ctx context.Context, opts Options, now time.Time) (Resul
 	}
 
 	result := Result{Left: len(steps), Held: e.apply(ctx, live, steps)}
+	result.Progressed = len(result.Held) < len(steps)
 	for _, pod := range d.Pods {
 		if hold := held[pod.UID]; hold != "" && hold != placement.HoldTerminating {
 			result.Left++

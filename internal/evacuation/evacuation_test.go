@@ -80,7 +80,7 @@ func TestPass_ExhaustedBudget(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			want := Result{Left: 3, Held: map[string]string{}}
+			want := Result{Left: 3, Held: map[string]string{}, Progressed: len(row.held) == 0}
 			for i, cause := range row.held {
 				want.Held[fmt.Sprint("shop/web-", i)] = cause
 			}

@@ -74,11 +74,23 @@ func (b *burstController) sortDecisions(decisions []placement.Decision, w *reque
 		case placement.Wait:
 			b.reportWait(d, w)
 		case placement.ComeHome, placement.Leave:
-			returns = append(returns, d)
+			if !b.cfg.isLeaving(d.Peer) {
+				returns = append(returns, d)
+			}
 		}
 	}
 
 	return writes, returns
+}
+
+// isLeaving reports whether a peer is being removed. Package evacuation then moves its pods, and a second loop could
+// stop another pod of the same workload at the same moment.
+func (c *Config) isLeaving(peer string) bool {
+	if c.Borrows == nil {
+		return false
+	}
+	borrows, known := c.Borrows(peer)
+	return known && !borrows
 }
 
 // capitalize converts the first letter to upper case, because the message is also appended to other sentences.

@@ -23,6 +23,7 @@ func TestApplyPlacements_StopsAPodOnlyIfItsDestinationCanTakeIt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newMigrationFixture(t, 4, v1alpha1.MigrationSpec{})
+			c.mg.Status.Share = 100
 			row.change(c.nodes[1])
 			recreate, _ := c.Find("shop", v1alpha1.WorkloadDeployment, "web")
 			recreate.NoSurge = true

@@ -27,6 +27,9 @@ func Remove(ctx context.Context, client kubernetes.Interface, step removal.Step)
 
 	switch step.Method {
 	case removal.Evict:
+		if removal.IsStatefulSetPod(pod) && !step.IfUnchanged && isReplaced(ctx, client, pod) {
+			return apierrors.NewNotFound(corev1.Resource("pods"), pod.Name)
+		}
 		return Evict(ctx, client, pod, options.Preconditions)
 	case removal.Release:
 		return patchMetadata(ctx, client, step, map[string]any{"labels": step.Labels, "annotations": step.Annotations})
@@ -44,6 +47,13 @@ func Remove(ctx context.Context, client kubernetes.Interface, step removal.Step)
 	}
 
 	return client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, options)
+}
+
+// isReplaced reports whether another pod has taken a pod's name, or is about to. The API server charges an eviction to
+// the budget before it checks the UID, and that would block all evictions for two minutes.
+func isReplaced(ctx context.Context, client kubernetes.Interface, pod *corev1.Pod) bool {
+	current, err := client.CoreV1().Pods(pod.Namespace).Get(ctx, pod.Name, metav1.GetOptions{})
+	return err == nil && (current.UID != pod.UID || current.DeletionTimestamp != nil)
 }
 
 // patchMetadata merges fields into the metadata of a step's pod, under the step's preconditions.
