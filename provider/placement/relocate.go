@@ -79,6 +79,10 @@ func (p *pass) reserveElsewhere(c *candidatePod) string {
 	next := &candidatePod{Pod: c.Pod, policy: c.policy, location: unscheduled, constrained: c.constrained}
 	next.Pod.Pod = c.Replacement.Pod
 	next.shape = p.snapshot.shape(c.Replacement.Pod, c.shape.requests, false)
+	if c.Migrating {
+		next.policy = nil // a Migration overrides its threshold and its peers
+	}
+
 	if c.Replacement.CanRun(nil) && p.reserveAllAtHome([]*candidatePod{next}) {
 		return "home"
 	}

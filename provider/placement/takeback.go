@@ -325,10 +325,11 @@ func (p *pass) replacement(c *candidatePod) *candidatePod {
 	return &candidatePod{Pod: c.Pod, policy: c.policy, location: unscheduled, shape: p.replacementShape(c), constrained: c.constrained}
 }
 
-// reserveAllAtHome reserves capacity at home for all pods or none, within their thresholds.
+// reserveAllAtHome reserves capacity at home for all pods or none, within their thresholds. No threshold holds
+// a pod that is kept at home.
 func (p *pass) reserveAllAtHome(pods []*candidatePod) bool {
 	var shares []share
-	if pods[0].policy != nil {
+	if pods[0].policy != nil && pods[0].KeptAtHome == "" {
 		shares = newBatch(pods...).shares
 	}
 	if slices.ContainsFunc(shares, func(s share) bool { return s.overThreshold() >= 0 }) || !p.capacity.fitAllAtHome(pods) {

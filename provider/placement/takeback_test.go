@@ -46,6 +46,8 @@ func TestDecide_TakeBack(t *testing.T) {
 		"the policy forbids the other pool": {nodes: second, peer: Peer{Nodes: []string{"spillway-cloud.a"}}, pods: hangs(1, time.Minute)},
 		"home is at the threshold": {home: "8", nodes: full, burst: threshold(1), pods: hangs(2, time.Minute),
 			want: taken},
+		"no threshold holds a pod that is kept at home": {home: "8", nodes: full, burst: threshold(0),
+			pods: hangs(1, time.Minute, func(p *Pod) { p.KeptAtHome = "its Secret stays at home" }), want: taken},
 		"a Deployment's pod gets one decision": {home: "8", nodes: full, pods: replicas("web", 1, hanging("cloud", "a", time.Hour)),
 			want: taken},
 
