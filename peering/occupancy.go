@@ -83,6 +83,15 @@ func (s Shares) Lends() (yes, known bool) {
 		func(p *v1alpha1.Peering) bool { return p.Spec.Share != nil && p.DeletionTimestamp == nil }), true
 }
 
+// TenantOf returns the cluster ID of the tenant that has a namespace, or "".
+func (s Shares) TenantOf(namespace string) string {
+	ns, found := s.c.caches.Namespaces.Get("", namespace)
+	if !found {
+		return ""
+	}
+	return ns.Labels[v1alpha1.LabelTenant]
+}
+
 // Admit returns why the pod would exceed its tenant's share, or "" if it fits.
 func (s Shares) Admit(pod *corev1.Pod, dryRun bool) (refusal string) {
 	return s.c.caches.Admit(pod, dryRun, time.Now())

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/spillway-dev/spillway/internal/controllers/clusterprofile"
+	"github.com/spillway-dev/spillway/internal/controllers/placeholders"
 	"github.com/spillway-dev/spillway/internal/controllers/residencylabels"
 	"github.com/spillway-dev/spillway/internal/controllers/twindisks"
 	"github.com/spillway-dev/spillway/internal/cost/meter"
@@ -69,6 +70,9 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 		residencylabels.New(cfg.Client, peeringClient, cfg.Log).Run,     // the labels that admission policies select by
 		twindisks.New(cfg.Client, peeringClient, recorder, cfg.Log).Run, // the disks of deleted twin PVCs
 		func(ctx context.Context) { o.network.runGateways(ctx, cfg, recorder) },
+	}
+	if o.transfers.enabled() { // the capacity that tenants' transfers have reserved
+		controllers = append(controllers, placeholders.New(cfg.Client, peerings.Shares(), o.transfers.image, cfg.Log).Run)
 	}
 	if webhook != nil {
 		controllers = append(controllers, webhook.Register, func(ctx context.Context) { webhook.EnforceShares(ctx, peerings.Shares()) })

@@ -57,7 +57,7 @@ func components() []component {
 			"internal/runtime/serverclock", "internal/runtime/tracing", "internal/transfer/controller", "internal/transfer/mover",
 			"internal/transfer/movers", "internal/transfer/scratchdata", "internal/version", "peering", "peering/network",
 			"peering/offload", "peering/ready", "peering/v1alpha1", "peering/v1alpha1/client", "provider", "provider/logs",
-			"provider/placer", "tunnel", "tunnel/report", "internal/controllers/twindisks",
+			"provider/placer", "tunnel", "tunnel/report", "internal/controllers/twindisks", "internal/controllers/placeholders",
 		}, "cmd/spillwayd is flags and wiring"},
 		{"internal/network/address", nil, library},
 		{"internal/agent", []string{
@@ -86,6 +86,9 @@ func components() []component {
 			"internal/rules/residency", "internal/runtime/informer", "internal/runtime/loop", "peering/v1alpha1", "peering/v1alpha1/client",
 		},
 			"residencylabels serves admission policies, and decides nothing"},
+		{"internal/controllers/placeholders", []string{
+			"internal/rules/podstatus", "internal/runtime/informer", "internal/runtime/loop", "peering/v1alpha1",
+		}, "placeholders runs in the provider, and knows a transfer only by the labels of its twins"},
 		{"internal/controllers/twindisks", []string{"internal/runtime/informer", "internal/runtime/loop", "peering/v1alpha1"},
 			"twindisks runs in the provider, and never connects to the consumer"},
 		{"internal/controllers/gateways", []string{

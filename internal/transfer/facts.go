@@ -56,7 +56,7 @@ type Facts struct {
 	ListTransfers   Result[[]*v1alpha1.VolumeTransfer]
 	// ListVolumes has at least the PersistentVolumes that name the same disk as one of Volumes.
 	ListVolumes Result[[]*corev1.PersistentVolume]
-	// ListTwinPods has at least those pods in the tenant namespace of spec.from that mount a sourceTwin.
+	// ListTwinPods has at least those pods in the tenant namespace that mount a sourceTwin or a targetTwin.
 	ListTwinPods Result[[]*corev1.Pod]
 	// ListTwinPVCs has, for each peer, at least the twins of Volumes.
 	ListTwinPVCs map[string]Result[[]*corev1.PersistentVolumeClaim]

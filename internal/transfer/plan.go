@@ -23,6 +23,7 @@ const (
 	Create          Kind = "create"
 	Patch           Kind = "patch"               // change Old into Object, if it still has its resourceVersion
 	PatchStatus     Kind = "patch the status of" // the same, for the status of the transfer
+	Nominate        Kind = "nominate"            // the same, for status.nominatedNodeName of a pod
 	Delete          Kind = "delete"              // if Object still has its UID and resourceVersion
 	Evict           Kind = "evict"               // if Object still has its UID
 	StartFinalRound Kind = "start the final round of"

@@ -133,7 +133,7 @@ func (w *world) write(step Step) error {
 		}
 		return w.pvcs.apply(step.Kind, o, finalizerPVCProtection)
 	case *corev1.Pod:
-		if step.Kind == Patch {
+		if step.Kind == Patch || step.Kind == Nominate {
 			return w.pods.apply(step.Kind, o)
 		}
 		if pod := w.pods.get(o.Name); pod == nil || pod.UID != o.UID || (step.Kind == Evict && w.isActive(budgetExhausted) && w.containerOf(pod) != nil) {

@@ -228,6 +228,9 @@ func (w *world) twinPods() (twins []*corev1.Pod) {
 
 		twin := newSimPod(c.pod.Name, nil, pvcs)
 		twin.Annotations = map[string]string{v1alpha1.AnnotationOriginUID: string(c.pod.UID)}
+		if pod := w.pods.get(c.pod.Name); pod != nil && pod.Labels[v1alpha1.LabelReservation] != "" && !w.noPlaceholders {
+			twin.Annotations[v1alpha1.AnnotationReservedNode] = "real"
+		}
 		twins = append(twins, twin)
 	}
 
@@ -247,7 +250,11 @@ func moverName(t *simTransfer, role mover.Role) string { return t.Name + "-" + s
 func (w *world) ensureMover(t *simTransfer, role mover.Role, pvcs []string, wanted bool) *container {
 	switch pod := w.pods.get(moverName(t, role)); {
 	case wanted && pod == nil:
-		_ = w.pods.create(newSimPod(moverName(t, role), map[string]string{v1alpha1.LabelVolumeTransfer: t.Name}, pvcs))
+		pod = newSimPod(moverName(t, role), map[string]string{v1alpha1.LabelVolumeTransfer: t.Name}, pvcs)
+		if role == mover.Receiver {
+			pod.Annotations = map[string]string{v1alpha1.AnnotationMoverReservation: "hash"}
+		}
+		_ = w.pods.create(pod)
 	case wanted && isLive(pod):
 		return w.containerOf(pod)
 	case pod != nil:

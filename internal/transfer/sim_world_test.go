@@ -42,6 +42,8 @@ type userVolume struct {
 
 // world is a cluster and its peer. One tick is one second.
 type world struct {
+	noPlaceholders bool // the provider is older than 0.5
+
 	shape
 	t   *testing.T
 	rng *rand.Rand

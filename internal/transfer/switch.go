@@ -25,9 +25,9 @@ const (
 // switchVolumes puts the target disks under the PVCs. After the commit there is no way back, so it only waits.
 func (p *planner) switchVolumes() *Step {
 	step := first(
-		p.stopMovers, p.releasePods, p.evictStranded, p.each(p.removeSource),
+		p.passReservation, p.stopMovers, p.releasePods, p.evictStranded, p.each(p.removeSource),
 		p.awaitMoversGone, // the receiver would undo the writes of the pod
-		p.each(p.installTarget), p.each(awaitBinding), p.each(p.detachTarget), p.each(p.removeHold), p.awaitPodStart,
+		p.each(p.installTarget), p.each(awaitBinding), p.each(p.detachTarget), p.each(p.removeHold), p.awaitPodStart, p.endReservation,
 		// Removing the target's first name now, and not at the release, leaves the retained disk as a way back in case a
 		// driver reacts to that deletion.
 		p.each(func(v *volume) *Step { return p.removeAlias(v.target, v.targetPVC) }),

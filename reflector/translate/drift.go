@@ -41,6 +41,7 @@ type patchMap map[string]any
 //   - labels and annotations
 //   - the CPU and memory requests and limits that local sets
 //   - added ephemeral containers
+//   - the removal of v1alpha1.GateReservation
 //
 // A label or annotation that local lacks is removed only if the twin's managedFields show that Spillway wrote it.
 // Without managedFields nothing is removed; TrimTwin keeps the entries that are needed.
@@ -118,7 +119,7 @@ func podDrift(local, twin *corev1.Pod, env Env) patchMap {
 	if ready := readyAtHome(local); hasReadyAtHomeGate(twin) && twin.Annotations[v1alpha1.AnnotationReadyAtHome] != ready {
 		annotations = setKey(annotations, v1alpha1.AnnotationReadyAtHome, ready)
 	}
-	spec := specDrift(&local.Spec, &twin.Spec)
+	spec := reservationDrift(local, twin, specDrift(&local.Spec, &twin.Spec))
 	if images := imageDrift(local, twin, env, &spec); images != "" {
 		annotations = setKey(annotations, v1alpha1.AnnotationImages, images)
 	}

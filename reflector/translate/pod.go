@@ -34,6 +34,7 @@ func Twin(local *corev1.Pod, env Env) *corev1.Pod {
 	applyTerms(twin, env)
 	applyPool(twin, env.Pool)
 	addReadyAtHomeGate(twin, local, env)
+	addReservationGate(twin, local)
 	return twin
 }
 
@@ -81,6 +82,8 @@ func isReflectedLabel(key string) bool {
 	case corev1.LabelTopologyZone, corev1.LabelTopologyRegion:
 		// Each API server copies these from the node when it binds a pod (KEP-4742).
 		return false
+	case v1alpha1.LabelReservation: // a request to the provider
+		return true
 	}
 	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !strings.HasPrefix(key, multiclusterLabelPrefix)
 }

@@ -212,7 +212,7 @@ func (c *Controller) answer(ctx context.Context, t *v1alpha1.VolumeTransfer, que
 	}
 }
 
-// listTwinPods returns the pods in a peer that mount the source, whoever created them.
+// listTwinPods returns the pods in a peer that mount the source or the target, whoever created them.
 func (c *Controller) listTwinPods(ctx context.Context, peer string, t *v1alpha1.VolumeTransfer) ([]*corev1.Pod, error) {
 	remote, tenant, err := c.cfg.Tenant(peer, t.Spec.Namespace)
 	if err != nil {
@@ -221,7 +221,7 @@ func (c *Controller) listTwinPods(ctx context.Context, peer string, t *v1alpha1.
 
 	var pvcs []string
 	for i := range t.Status.Volumes {
-		pvcs = append(pvcs, t.Status.Volumes[i].SourceTwin)
+		pvcs = append(pvcs, t.Status.Volumes[i].SourceTwin, t.Status.Volumes[i].TargetTwin)
 	}
 
 	found := 0
@@ -234,7 +234,7 @@ func (c *Controller) listTwinPods(ctx context.Context, peer string, t *v1alpha1.
 	})
 
 	if found > maxTwinPods {
-		return nil, fmt.Errorf("more than %d pods mount the source", maxTwinPods)
+		return nil, fmt.Errorf("more than %d pods mount the volumes", maxTwinPods)
 	}
 	return pods, err
 }

@@ -90,7 +90,12 @@ func writeObject[T transfer.Object](ctx context.Context, client objectClient[T],
 		return err
 	}
 
-	_, err = client.Patch(ctx, o.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
+	var subresources []string
+	if step.Kind == transfer.Nominate {
+		subresources = []string{"status"}
+	}
+
+	_, err = client.Patch(ctx, o.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, subresources...)
 	return err
 }
 

@@ -18,9 +18,7 @@ import (
 // The receiver reserves the place of the workload's next pod. It has that pod's requests, so the target disk is provisioned
 // at a node with free capacity, which an autoscaler adds if necessary. It has an init container for each image, so that node has
 // pulled them. The receiver must be gone before the pod starts, and the holder keeps the node meanwhile.
-//
-// The requests are free during that time. Creating the pod earlier would not secure them: among pods of equal priority,
-// the scheduler prefers the one that has waited longest. A Migration fails its step if the pod loses them.
+// Package transfer passes the requests on to the pod.
 
 const (
 	copyContainer = "copy-self"
