@@ -172,6 +172,10 @@ soak: ## Mix users' operations and faults at random on simulated nodes (ROUNDS=1
 		SPILLWAY_SOAK_RELEASE=$(or $(RELEASE),$(SPILLWAY_SOAK_RELEASE)) SPILLWAY_LAB_THRIFT=1 \
 		go test -vet=off -ldflags=-s -count=1 -v -timeout 0 -run '^TestFreshSeeds$$' ./e2e/soak
 
+.PHONY: soak-real
+soak-real: ## Mix volume transfers, handovers and faults at random on real nodes; needs root and helm (SEED=number)
+	SPILLWAY_SEED=$(or $(SEED),$(SPILLWAY_SEED)) go test -vet=off -ldflags=-s -count=1 -v -timeout 0 -run '^TestSoak$$' ./e2e/handover
+
 # VERSIONS are of Kubernetes: one for both clusters, or one for each with a comma between them.
 VERSIONS ?= 1.31 1.31,1.37 1.37,1.31
 MAIN := ^(TestPeer|TestPolicy|TestReferencesFollow|TestShareIsKept|TestKubelet|TestBurst|TestMatrix|TestServices|TestHomeAPI|TestInstall|TestChart|TestCommand)$$

@@ -78,6 +78,8 @@ type Options struct {
 	// Debug makes both spillwayd processes serve profiles at the addresses in ClusterPair.Debug. It does not work with
 	// InCluster.
 	Debug bool
+	// Audit makes the API servers write the audit logs that package invariants reads. It requires InCluster.
+	Audit bool
 	// Serve lets other processes use the pair, see lab.Lab.Serve.
 	Serve bool
 	// ArgsFor returns extra arguments for a cluster's spillwayd. Optional.
@@ -156,7 +158,7 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 		}
 	}
 
-	d.Lab, err = lab.Up(ctx, lab.Options{Progress: o.Progress, InCluster: o.InCluster, Serve: o.Serve, Clusters: clusters})
+	d.Lab, err = lab.Up(ctx, lab.Options{Progress: o.Progress, InCluster: o.InCluster, Serve: o.Serve, Audit: o.Audit, Clusters: clusters})
 	if err != nil {
 		return nil, err
 	}

@@ -8,4 +8,5 @@
 //suite:needs cores=1.7 memory=5GiB takes=9m
 //suite:needs cores=0.8 memory=3GiB takes=5m only=TestMistakes
 //suite:needs cores=0.8 memory=3GiB takes=6m only=TestBegunByPreviousRelease
+//suite:needs cores=1.2 memory=3GiB takes=5m only=TestSoak
 package handover

@@ -33,16 +33,22 @@ func (f *fixture) installStore(namespace, flags string) store {
 func (f *fixture) migrateStore(namespace string) store {
 	f.Helper()
 	s := f.installStore(namespace, "--set persistence=true")
-
-	// The writer creates its table, so that an empty database would acknowledge rows too.
-	f.startPod(home, "default", namespace, "--command", "--", "sh", "-c", `i=0; while i=$((i+1)); do
-		psql -q "host=db.`+namespace+` user=postgres connect_timeout=3" \
-			-c "CREATE TABLE IF NOT EXISTS orders (id int); INSERT INTO orders VALUES ($i)" 2>/dev/null && echo $i; /app sleep 300ms; done`)
-	s.expectAllRows(home)
+	s.startInserts()
 
 	f.spillway("migrate statefulset/db --name move --soak 1s --volumes --to " + cloud + " -n " + namespace)
 	f.spillway("migrate release move -n " + namespace)
 	return s
+}
+
+// startInserts starts a writer at home, which logs each row that is acknowledged.
+func (s store) startInserts() {
+	s.Helper()
+
+	// The writer creates its table, so that an empty database would acknowledge rows too.
+	s.startPod(home, "default", s.namespace, "--command", "--", "sh", "-c", `i=0; while i=$((i+1)); do
+		psql -q "host=db.`+s.namespace+` user=postgres connect_timeout=3" \
+			-c "CREATE TABLE IF NOT EXISTS orders (id int); INSERT INTO orders VALUES ($i)" 2>/dev/null && echo $i; /app sleep 300ms; done`)
+	s.expectAllRows(home)
 }
 
 func (s store) tryHelm(cluster, command string) (string, error) {

@@ -11,7 +11,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -302,25 +301,9 @@ func killNode(f *fixture, random *rand.Rand) {
 	})
 }
 
-// killTunnel drops all packets between the nodes of the two clusters. The API servers stay reachable.
 func killTunnel(f *fixture, random *rand.Rand) {
-	nft := func(script string) {
-		cmd, err := f.Lab.RealNodes().RouterCommand(context.Background(), "nft", "-f", "-")
-		f.check(err)
-		cmd.Stdin = strings.NewReader(script)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			f.Fatalf("nft: %v: %s", err, out)
-		}
-	}
-
-	plan := f.Lab.RealNodes().Plan().Clusters
-	nft(fmt.Sprintf(`add table inet cut
-add chain inet cut forward { type filter hook forward priority 0; }
-add rule inet cut forward ip saddr %[1]s ip daddr %[2]s drop
-add rule inet cut forward ip saddr %[2]s ip daddr %[1]s drop
-`, plan[0].NodeCIDR, plan[1].NodeCIDR))
-	defer nft("delete table inet cut\n")
-	f.outage(random, 15*time.Second)
+	const least = 15 * time.Second
+	f.check(f.CutTunnel(f.Context(), least+time.Duration(random.Int64N(int64(least)))))
 }
 
 // awaitHealthy waits until the nodes and controllers of both clusters are Ready.
