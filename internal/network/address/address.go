@@ -45,6 +45,8 @@ type Table struct {
 	byRange []Alias // sorted by Range
 	byAlias []Alias // sorted by As
 
+	neighbors []netip.Prefix // see WithNeighbors
+
 	identity bool           // every address maps to itself
 	excluded []netip.Prefix // CIDRs that an identity table does not map; sorted
 }
@@ -116,12 +118,26 @@ func (t *Table) mapIdentity(a netip.Addr) (netip.Addr, bool) {
 // Aliases returns a copy of the aliases, sorted by Range. An identity table has none.
 func (t *Table) Aliases() []Alias { return slices.Clone(t.byRange) }
 
+// HasAliases reports whether Aliases would return any.
+func (t *Table) HasAliases() bool { return len(t.byRange) > 0 }
+
+// WithNeighbors returns a copy of the table that knows which Ranges also contain machines outside their cluster.
+func (t *Table) WithNeighbors(ranges []netip.Prefix) *Table {
+	out := *t
+	out.neighbors = ranges
+	return &out
+}
+
+// HasNeighbors reports whether a Range was passed to WithNeighbors.
+func (t *Table) HasNeighbors(r netip.Prefix) bool { return slices.Contains(t.neighbors, r) }
+
 // Equal reports whether two tables have the same mappings. A nil table equals only nil.
 func (t *Table) Equal(o *Table) bool {
 	if t == nil || o == nil {
 		return t == o
 	}
-	return t.identity == o.identity && slices.Equal(t.excluded, o.excluded) && slices.Equal(t.byRange, o.byRange)
+	return t.identity == o.identity && slices.Equal(t.excluded, o.excluded) && slices.Equal(t.byRange, o.byRange) &&
+		slices.Equal(t.neighbors, o.neighbors)
 }
 
 // mapSorted translates a through sorted, non-overlapping aliases. Only the last one that starts at or before a can

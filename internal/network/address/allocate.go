@@ -27,8 +27,8 @@ type Request struct {
 	// with it choose the same alias if they can.
 	Peer   string
 	Ranges []PeerCIDR
-	// Fixed are manually configured aliases, and Previous the result of an earlier call. Entries for CIDRs that are not
-	// in Ranges are ignored.
+	// Fixed are manually configured aliases, and Previous the result of an earlier call. Fixed entries for CIDRs that are
+	// not in Ranges are ignored. A previous alias also applies to a CIDR that has shrunk or grown, where that is possible.
 	Fixed, Previous []Alias
 	// Own are this cluster's CIDRs. Used are CIDRs that no alias may overlap: the aliases of other peers, and the
 	// aliases that peers use for this cluster if it must yield in a conflict. Avoid are CIDRs from which no new alias
@@ -83,7 +83,7 @@ func Allocate(r Request) ([]Alias, error) {
 	}
 
 	a := allocation{Request: r, peerCIDRs: prefixes, taken: slices.Concat(r.Own, r.Used), done: map[netip.Prefix]bool{}}
-	for _, step := range []func(PeerCIDR) error{a.tryFixed, a.tryPrevious, a.tryUntranslated, a.tryPools} {
+	for _, step := range []func(PeerCIDR) error{a.tryFixed, a.tryPrevious, a.tryResized, a.tryUntranslated, a.tryPools} {
 		for _, cidr := range cidrs {
 			if a.done[cidr.Prefix] {
 				continue
@@ -161,12 +161,53 @@ func (a *allocation) tryFixed(cidr PeerCIDR) error {
 }
 
 func (a *allocation) tryPrevious(cidr PeerCIDR) error {
-	as, ok := findAlias(a.Previous, cidr)
-	lacksRequiredAlias := cidr.AlwaysAlias && as == cidr.Prefix
-	if ok && a.isFree(as) && firstOverlap(cidr.Avoid, as) == nil && !lacksRequiredAlias {
+	if as, ok := findAlias(a.Previous, cidr); ok && a.canKeep(cidr, as) {
 		a.accept(cidr, as)
 	}
 	return nil
+}
+
+func (a *allocation) canKeep(cidr PeerCIDR, as netip.Prefix) bool {
+	lacksRequiredAlias := cidr.AlwaysAlias && as == cidr.Prefix
+	return a.isFree(as) && firstOverlap(cidr.Avoid, as) == nil && !lacksRequiredAlias
+}
+
+// tryResized keeps the translation of the addresses that a CIDR shares with a previous one. Peers of version 0.4 resize
+// their CIDRs as nodes come and go.
+func (a *allocation) tryResized(cidr PeerCIDR) error {
+	for _, previous := range a.Previous {
+		shared, ok := previous.Within(cidr.Prefix)
+		if !ok || !isValidAlias(previous) {
+			continue
+		}
+
+		resized := Alias{Range: cidr.Prefix, As: Widen(shared.As, cidr.Bits())}
+		kept, _ := resized.Within(shared.Range)
+		allowed := resized == shared || a.canGrowTo(resized.As)
+		if kept == shared && allowed && a.canKeep(cidr, resized.As) {
+			a.accept(cidr, resized.As)
+			break
+		}
+	}
+	return nil
+}
+
+// canGrowTo reports whether tryPools could have chosen a CIDR. Any other may have addresses of third parties.
+func (a *allocation) canGrowTo(as netip.Prefix) bool {
+	pools, avoid := a.poolsFor(as)
+	return firstOverlap(avoid, as) == nil && slices.ContainsFunc(pools, func(pool netip.Prefix) bool { return Contains(pool, as) })
+}
+
+// poolsFor returns the pools for a CIDR of that size and family, and the parts of them that new aliases avoid.
+func (a *allocation) poolsFor(cidr netip.Prefix) (pools, avoid []netip.Prefix) {
+	avoid = slices.Concat(a.taken, a.peerCIDRs, a.Avoid, a.Routed)
+	switch {
+	case cidr.Addr().Is6():
+		return []netip.Prefix{ipv6Pool(a.Peer, cidr.Bits())}, avoid
+	case a.Pools == nil:
+		return DefaultPools(), append(avoid, usedByOtherSoftware(a.Routed)...)
+	}
+	return a.Pools, avoid
 }
 
 func (a *allocation) tryUntranslated(cidr PeerCIDR) error {
@@ -177,20 +218,13 @@ func (a *allocation) tryUntranslated(cidr PeerCIDR) error {
 }
 
 func (a *allocation) tryPools(cidr PeerCIDR) error {
-	taken := slices.Concat(a.taken, a.peerCIDRs, a.Avoid, a.Routed, cidr.Avoid)
+	pools, taken := a.poolsFor(cidr.Prefix)
+	taken = append(taken, cidr.Avoid...)
+
 	var as netip.Prefix
 	var ok bool
-	if cidr.Addr().Is6() {
-		as, ok = findFreeBlock(ipv6Pool(a.Peer, cidr.Bits()), cidr.Prefix, a.Peer, taken)
-	} else {
-		pools := a.Pools
-		if pools == nil {
-			pools = DefaultPools()
-			taken = append(taken, usedByOtherSoftware(a.Routed)...)
-		}
-		for i := 0; i < len(pools) && !ok; i++ {
-			as, ok = findFreeBlock(pools[i], cidr.Prefix, a.Peer, taken)
-		}
+	for i := 0; i < len(pools) && !ok; i++ {
+		as, ok = findFreeBlock(pools[i], cidr.Prefix, a.Peer, taken)
 	}
 
 	if previous, had := findAlias(a.Previous, cidr); !ok && had && previous != cidr.Prefix && a.isUnallocated(previous) {
