@@ -55,7 +55,10 @@ func tunnelUpCondition(o observation) conditionState {
 		return failed(v1alpha1.ReasonRangesRefused, "a CIDR of the peer has no usable alias: %v", result.AliasErr)
 	}
 
-	if r, ok := firstUnacknowledgedCIDR(result.LocalCIDRs.Pods, remote); ok {
+	// A CIDR that is added as the cluster grows must not take down the tunnel of the pods in the others.
+	podCIDRs := network.PodCIDRs(&v1alpha1.ClusterNetwork{Ranges: result.LocalCIDRs.Announced()})
+	carriesPods := address.Overlapping(podCIDRs, network.Prefixes(remote.SeenRanges))
+	if r, ok := firstUnacknowledgedCIDR(result.LocalCIDRs.Pods, remote); ok && !carriesPods {
 		return failed(v1alpha1.ReasonAliasPending, "the peer has not announced its alias for the local CIDR %s yet", r)
 	}
 
@@ -144,7 +147,7 @@ func withWarning(o observation, message string) string {
 	if warning := o.tunnel.Cluster.NoPodRange(local); warning != "" {
 		return message + "; but " + warning
 	}
-	if r, ok := firstUnacknowledgedCIDR(slices.Concat(local.Nodes, local.API), o.spec.Tunnel.Remote); ok {
+	if r, ok := firstUnacknowledgedCIDR(slices.Concat(local.Pods, local.Nodes, local.API), o.spec.Tunnel.Remote); ok {
 		return message + "; but the peer cannot reach " + r.String() + " yet: it has not announced an alias for that CIDR"
 	}
 	if warning := unusedGateways(o.tunnel.Cluster, o.spec.Tunnel); warning != "" {

@@ -88,6 +88,9 @@ func TestTunnelUp(t *testing.T) {
 		}), "False NoHandshake", "10.244.9.9:51820 is skipped"},
 		"a CIDR has no alias": {tunnelObservation(func(o *observation) { o.tunnel.AliasErr = errors.New("every pool is full") }),
 			"False RangesRefused", "pool"},
+		"an added pod CIDR": {tunnelObservation(func(o *observation) {
+			o.tunnel.LocalCIDRs.Pods = peeringtest.Ranges("10.244.0.0/16", "10.245.0.0/16")
+		}), "True TunnelUp", "cannot reach 10.245.0.0/16 yet"},
 		"unacknowledged pod CIDR": {tunnelObservation(func(o *observation) { o.spec.Tunnel.Remote.SeenRanges = []string{"192.168.1.0/24"} }),
 			"False AliasPending", "10.244.0.0/16"},
 		"unacknowledged node CIDR": {tunnelObservation(func(o *observation) { o.spec.Tunnel.Remote.SeenRanges = []string{"10.244.0.0/16"} }), "True TunnelUp",

@@ -66,7 +66,7 @@ type Config struct {
 	// OnPeeringChange is called for each change of a Peering. before is nil for an added one, and after for a deleted
 	// one. It must not block or modify them. May be nil.
 	OnPeeringChange func(before, after *v1alpha1.Peering)
-	// Events records who has gained or lost access. May be nil.
+	// Events records who has gained or lost access, and changes of aliases. May be nil.
 	Events record.EventRecorder
 	Log    *zap.Logger
 }
@@ -116,7 +116,7 @@ func New(cfg Config) (*Controller, error) {
 		func(uid types.UID, pod *corev1.Pod) { c.network.PodChanged(uid, pod) })
 	c.network = netcontroller.New(netcontroller.Config{
 		REST: cfg.REST, Client: cfg.Client, PeeringClient: peerings, ClusterID: cfg.ClusterID, Network: cfg.Network,
-		Nodes: cfg.Nodes, Caches: c.caches, RemotePeering: c.remotePeering, OnChange: c.enqueueTunnels, Log: cfg.Log,
+		Nodes: cfg.Nodes, Caches: c.caches, RemotePeering: c.remotePeering, OnChange: c.enqueueTunnels, Event: c.event, Log: cfg.Log,
 		Peerings: func() []*v1alpha1.Peering { return c.peerings.List() },
 		Go:       func(run func(context.Context)) { c.wg.Go(func() { run(c.ctx) }) },
 	})

@@ -62,7 +62,7 @@ func (c *Controller) forgetNetwork(ctx context.Context, p *v1alpha1.Peering) err
 	return nil
 }
 
-// event records and logs a change of access. The log outlasts the Event.
+// event records and logs a change of access or of aliases. The log outlasts the Event.
 func (c *Controller) event(p *v1alpha1.Peering, eventType, reason, message string) {
 	c.cfg.Log.Info(message, zap.String("peer", p.Name), zap.String("reason", reason))
 	if c.cfg.Events != nil {

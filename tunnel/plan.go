@@ -331,37 +331,35 @@ func (p *planner) inboundPrefixes(n Node) []netip.Prefix {
 
 // aliasesUsedBy returns the aliases under which a peer addresses a local subnet.
 func aliasesUsedBy(peer Peer, subnet netip.Prefix) []netip.Prefix {
-	var out []netip.Prefix
-	if alias, ok := aliasOf(peer.Local, subnet); ok {
-		out = append(out, alias)
-	}
+	aliases := aliasesWithin(subnet, peer.Local...)
 	for _, o := range peer.Opened {
-		if alias, ok := aliasOf([]address.Alias{o.Alias}, subnet); ok {
-			out = append(out, alias)
+		aliases = append(aliases, aliasesWithin(subnet, o.Alias)...)
+	}
+
+	var out []netip.Prefix
+	for _, a := range aliases {
+		out = append(out, a.As)
+	}
+	return out
+}
+
+// aliasesWithin returns the parts of aliases that translate a local subnet. The adjacent blocks of a node form one
+// subnet, which can span several CIDRs.
+func aliasesWithin(subnet netip.Prefix, aliases ...address.Alias) (out []address.Alias) {
+	for _, m := range aliases {
+		if part, ok := m.Within(subnet); ok && m.Range != m.As {
+			out = append(out, part)
 		}
 	}
 	return out
 }
 
-// aliasOf maps a subnet of a local CIDR to the corresponding subnet of its alias.
-func aliasOf(local []address.Alias, subnet netip.Prefix) (netip.Prefix, bool) {
-	for _, m := range local {
-		if m.Range == m.As || !m.Range.Contains(subnet.Addr()) || m.Range.Bits() > subnet.Bits() {
-			continue
-		}
-
-		bytes := subnet.Addr().AsSlice()
-		as := m.As.Addr().AsSlice()
-		for bit := range m.As.Bits() {
-			mask := byte(0x80 >> (bit % 8))
-			bytes[bit/8] = bytes[bit/8]&^mask | as[bit/8]&mask
-		}
-
-		a, ok := netip.AddrFromSlice(bytes)
-		return netip.PrefixFrom(a, subnet.Bits()), ok
+// hasPodsInNodeCIDRs reports whether the pod CIDRs alone may not tell pods from other senders.
+func (p *planner) hasPodsInNodeCIDRs() bool {
+	if p.topo.Told { // only gateways know the pod CIDRs of nodes
+		return len(p.topo.Pods) == 0 || len(address.WithPods(p.topo.NodeRanges, p.topo.Pods)) > 0
 	}
-
-	return netip.Prefix{}, false
+	return slices.ContainsFunc(p.topo.Nodes, func(n Node) bool { return address.Overlapping(n.PodCIDRs, p.topo.NodeRanges) })
 }
 
 func (p *planner) planRules() {
@@ -391,8 +389,8 @@ func (p *planner) planPackets() {
 		out.Underlay = underlayLink
 	}
 
-	for _, n := range p.topo.Nodes {
-		if p.topo.Told && len(p.topo.Pods) == 0 {
+	if p.hasPodsInNodeCIDRs() {
+		for _, n := range p.topo.Nodes {
 			out.Nodes = append(out.Nodes, n.Addrs...)
 		}
 	}
@@ -473,9 +471,7 @@ func (p *planner) nodeAliases(m address.Alias, external []AllowedPort) []address
 
 	var out []address.Alias
 	for _, subnet := range subnets {
-		if alias, ok := aliasOf([]address.Alias{m}, subnet); ok {
-			out = append(out, address.Alias{Range: subnet, As: alias})
-		}
+		out = append(out, aliasesWithin(subnet, m)...)
 	}
 	return out
 }

@@ -94,6 +94,7 @@ func components() []component {
 		},
 			"gateways labels nodes, and does not read Peerings"},
 		{"internal/handover", []string{
+			"peering/network",
 			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/residency",
 			"internal/rules/volumes", "peering/clusterset", "peering/policy", "peering/v1alpha1", "reflector/translate",
 		}, "handover is pure: it plans the next step of a handover"},
@@ -132,7 +133,7 @@ func components() []component {
 		{"internal/rules/portability", []string{"peering/v1alpha1", "reflector/translate"}, "portability is pure: the controller and the CLI share it"},
 		{"internal/network/proxydial", nil, library},
 		{"cmd/spillwayd/internal/predelete", []string{"peering/v1alpha1"}, "predelete only lists Peerings"},
-		{"internal/rules/reachability", []string{"peering/v1alpha1"},
+		{"internal/rules/reachability", []string{"peering/network", "peering/v1alpha1"},
 			"reachability finds what would cut off offloaded pods, and does not place them"},
 		{"internal/runtime/recovery", []string{"internal/runtime/metrics"}, library},
 		{"internal/rules/residency", []string{"peering/v1alpha1"},
@@ -179,7 +180,7 @@ func components() []component {
 		{"peering/internal/credentialdelivery", nil, "credentialdelivery is pure: the consumer and the provider share it"},
 		{"peering/internal/netcontroller", []string{
 			"internal/network/address", "internal/runtime/informer", "internal/runtime/loop", "peering/clusterset", "peering/network",
-			"peering/podnet", "peering/tenant", "peering/v1alpha1",
+			"peering/podnet", "peering/tenant", "peering/v1alpha1", "internal/rules/podstatus",
 		}, "netcontroller negotiates networks and is given its links to peers"},
 		{"peering/link", []string{
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "internal/runtime/tracing", "peering/network",

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/view"
 	"github.com/spillway-dev/spillway/tunnel/names"
@@ -140,10 +141,7 @@ func (c Config) dnsListenAddrs(s view.Snapshot) []netip.Addr {
 
 // podCIDRs returns the CIDRs of this cluster's pods. In a flat network, those are the node CIDRs.
 func podCIDRs(s view.Snapshot) []netip.Prefix {
-	if len(s.Pods) > 0 {
-		return s.Pods
-	}
-	return s.NodeRanges
+	return slices.Concat(s.Pods, address.WithPods(s.NodeRanges, s.Pods))
 }
 
 // dnsTable returns the forwarder's table and the inputs of its Names.

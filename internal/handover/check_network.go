@@ -9,6 +9,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
+	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -96,10 +97,11 @@ func (c *checker) callerCIDRs() (cidrs []string) {
 		return nil
 	}
 
-	add := func(ranges []v1alpha1.NetworkRange, aliases []v1alpha1.Alias, nodes []string) {
-		for _, r := range ranges {
+	add := func(n *v1alpha1.ClusterNetwork, aliases []v1alpha1.Alias, nodes []string) {
+		pods := network.PodCIDRs(n)
+		for _, r := range n.Ranges {
 			cidr, _ := netip.ParsePrefix(r.CIDR) // an invalid CIDR contains no address
-			if r.Kind != v1alpha1.RangePods && !slices.ContainsFunc(nodes, func(node string) bool {
+			if !slices.Contains(pods, cidr) && !slices.ContainsFunc(nodes, func(node string) bool {
 				addr, err := netip.ParseAddr(node)
 				return err == nil && cidr.Contains(addr)
 			}) {
@@ -113,8 +115,8 @@ func (c *checker) callerCIDRs() (cidrs []string) {
 		}
 	}
 
-	add(p.Spec.Tunnel.Remote.Ranges, p.Spec.Tunnel.Aliases, nil)
-	add(p.Status.Tunnel.Local.Ranges, p.Spec.Tunnel.Remote.Aliases, p.Status.Tunnel.Local.SampleNodes)
+	add(p.Spec.Tunnel.Remote, p.Spec.Tunnel.Aliases, nil)
+	add(p.Status.Tunnel.Local, p.Spec.Tunnel.Remote.Aliases, p.Status.Tunnel.Local.SampleNodes)
 	slices.Sort(cidrs)
 	return slices.Compact(cidrs)
 }

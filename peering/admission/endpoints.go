@@ -75,15 +75,8 @@ func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 			continue
 		}
 
-		// In a flat network, pods have addresses in the CIDRs of nodes.
-		kind := v1alpha1.RangeNodes
-		cidrs := p.Spec.Tunnel.Remote.Ranges
-		if slices.ContainsFunc(cidrs, func(r v1alpha1.NetworkRange) bool { return r.Kind == v1alpha1.RangePods }) {
-			kind = v1alpha1.RangePods
-		}
-
-		for _, a := range network.PeerAliases(&p.Spec) {
-			if a.Range != a.As && slices.Contains(cidrs, v1alpha1.NetworkRange{CIDR: a.Range.String(), Kind: kind}) {
+		for _, a := range network.PodAliases(&p.Spec) {
+			if a.Range != a.As {
 				for node := range residency.VirtualNodes(p) {
 					out[node] = append(out[node], a)
 				}

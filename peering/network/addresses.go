@@ -62,7 +62,42 @@ func PeerAddressTable(spec *v1alpha1.PeeringSpec, local ...netip.Prefix) *addres
 	case External(spec):
 		return address.Identity(local)
 	}
-	return tableOf(PeerAliases(spec))
+
+	aliases := PeerAliases(spec)
+	if len(aliases) == 0 {
+		return &address.Table{}
+	}
+
+	isSubnet := func(cidr netip.Prefix) bool { return cidr == nodeSubnet(Single(cidr.Addr())) }
+	return tableOf(aliases).WithNeighbors(slices.DeleteFunc(cidrsOfKind(spec.Tunnel.Remote, v1alpha1.RangeNodes), isSubnet))
+}
+
+// PodCIDRs returns the CIDRs of a cluster that may have its pods. In a flat network, those are node CIDRs.
+func PodCIDRs(n *v1alpha1.ClusterNetwork) []netip.Prefix {
+	pods := cidrsOfKind(n, v1alpha1.RangePods)
+	return slices.Concat(pods, address.WithPods(cidrsOfKind(n, v1alpha1.RangeNodes), pods))
+}
+
+// PodAliases returns those of PeerAliases that may have the peer's pods.
+func PodAliases(spec *v1alpha1.PeeringSpec) []address.Alias {
+	aliases := PeerAliases(spec)
+	if len(aliases) == 0 {
+		return nil
+	}
+
+	cidrs := PodCIDRs(spec.Tunnel.Remote)
+	return slices.DeleteFunc(aliases, func(a address.Alias) bool { return !slices.Contains(cidrs, a.Range) })
+}
+
+// cidrsOfKind omits transit CIDRs, which belong to third clusters.
+func cidrsOfKind(n *v1alpha1.ClusterNetwork, kind v1alpha1.RangeKind) []netip.Prefix {
+	var cidrs []string
+	for _, r := range n.Ranges {
+		if r.Kind == kind && r.StandsFor == "" {
+			cidrs = append(cidrs, r.CIDR)
+		}
+	}
+	return Prefixes(cidrs)
 }
 
 // LocalAddressTable maps local addresses to their aliases in the peer, omitting CIDRs that the peer has not

@@ -151,6 +151,21 @@ func Allocate(p *v1alpha1.Peering, o Occupied, pools []netip.Prefix) Allocated {
 	return out
 }
 
+// CauseOfMove says why Allocate has changed an alias, as a clause for a message.
+func CauseOfMove(p *v1alpha1.Peering, m address.Move) string {
+	if slices.ContainsFunc(ParseAliases(ownersOf(p).manual), func(a address.Alias) bool { return a.As.Overlaps(m.To) }) {
+		return "spec.tunnel.aliases was edited"
+	}
+
+	for _, r := range p.Spec.Tunnel.Remote.Ranges {
+		lackedAlias := m.From == m.Range && r.Kind != v1alpha1.RangePods
+		if r.CIDR == m.Range.String() && !lackedAlias {
+			return "the old alias collides with a network, route or alias in use, or was removed"
+		}
+	}
+	return "the peer changed its CIDRs"
+}
+
 // AliasPatch returns the server-side apply patch for spec.tunnel.aliases. It includes the resourceVersion, so that it
 // cannot recreate a tunnel that was removed in the meantime.
 func AliasPatch(p *v1alpha1.Peering, aliases []v1alpha1.Alias) ([]byte, error) {

@@ -20,9 +20,7 @@ const (
 	// prefix length of the subnet assumed around a node's address
 	NodeBits4 = 24
 	NodeBits6 = 64
-	// prefix length of the cluster CIDR assumed around the nodes' pod CIDRs
-	podBits4     = 16
-	podBits6     = 56
+
 	maxEndpoints = 8 // per slot
 	maxSamples   = 8 // nodes, and pods, announced for probing
 )
@@ -43,6 +41,12 @@ type ClusterNetworkInfo struct {
 	Routed   []netip.Prefix          // CIDRs to which nodes already have routes
 	Samples  map[string]netip.Addr   // one pod IP per node name, if the node has pods
 	Outside  []netip.Addr            // sorted external endpoints that offloaded pods may use
+
+	Scattered bool                    // pods have single addresses, rather than those of a node's block
+	IPPools   []netip.Prefix          // the CIDRs from which the CNI plugin allocates blocks, if known
+	Twins     []netip.Addr            // the IPs of tenants' pods
+	Previous  []v1alpha1.NetworkRange // the CIDRs that peers already know
+	Aliases   []netip.Prefix          // the aliases in use for peers, and theirs for this cluster
 }
 
 // LocalCIDRs are the CIDRs of this cluster.
@@ -50,6 +54,7 @@ type LocalCIDRs struct {
 	Pods, Nodes, API, Services []netip.Prefix
 	Outside                    []netip.Prefix // single external endpoints, announced only to providers
 	Beyond                     []TransitCIDR  // transit CIDRs for one particular peer
+	Merged                     []netip.Prefix // previous CIDRs in use that the limit on their number has replaced
 }
 
 // TransitCIDR is the local alias of a CIDR of another peer.
@@ -62,6 +67,9 @@ type TransitCIDR struct {
 func (r LocalCIDRs) All() []netip.Prefix {
 	return slices.Concat(r.Pods, r.Nodes, r.API, r.Services, r.Outside)
 }
+
+// Announced returns the CIDRs as a provider sees them, which are the next ClusterNetworkInfo.Previous.
+func (r LocalCIDRs) Announced() []v1alpha1.NetworkRange { return r.announced(true) }
 
 // announced returns the CIDRs to announce to a peer. Service CIDRs are omitted because they are not routed. External
 // endpoints and transit CIDRs are announced as node CIDRs.
@@ -85,34 +93,6 @@ func (r LocalCIDRs) announced(withExternal bool) []v1alpha1.NetworkRange {
 	for _, other := range r.Beyond[:min(remaining, len(r.Beyond))] {
 		out = append(out, v1alpha1.NetworkRange{CIDR: other.String(), Kind: v1alpha1.RangeNodes, StandsFor: other.StandsFor})
 	}
-	return out
-}
-
-// Ranges computes this cluster's CIDRs. Apart from the Service CIDRs they do not overlap: if pods have addresses in the
-// node network, as with some cloud CNIs, that CIDR counts as a node CIDR.
-func (s ClusterNetworkInfo) Ranges() LocalCIDRs {
-	var out LocalCIDRs
-	out.Services = s.Services
-	for _, a := range s.API {
-		out.API = append(out.API, Single(a))
-	}
-
-	nodeAddrs := s.nodeAddrs()
-	pods := s.Pods
-	if pods == nil {
-		pods = s.clusterPodCIDRs(slices.Concat(EnclosingCIDRs(nodeAddrs, NodeBits4, NodeBits6), out.Services, out.API))
-	}
-
-	pods = address.Merge(usable(pods))
-	for bits := NodeBits4; ; bits-- {
-		out.Nodes = address.Merge(EnclosingCIDRs(nodeAddrs, bits, bits-NodeBits4+NodeBits6))
-		out.Nodes, out.Pods = mergeIntoNodeCIDRs(out.Nodes, pods)
-		if len(out.Nodes)+len(out.Pods)+len(out.API) <= address.MaxCIDRs || bits <= podBits4 {
-			break
-		}
-	}
-
-	out.Outside = s.externalEndpoints(out)
 	return out
 }
 
@@ -143,18 +123,6 @@ func (s ClusterNetworkInfo) externalEndpoints(own LocalCIDRs) []netip.Prefix {
 		}
 	}
 	return out
-}
-
-// mergeIntoNodeCIDRs reclassifies the pod CIDRs that overlap a node CIDR as node CIDRs.
-func mergeIntoNodeCIDRs(nodes, pods []netip.Prefix) (allNodes, onlyPods []netip.Prefix) {
-	for _, p := range pods {
-		if address.Overlapping([]netip.Prefix{p}, nodes) {
-			nodes = append(slices.Clone(nodes), p)
-		} else {
-			onlyPods = append(onlyPods, p)
-		}
-	}
-	return address.Merge(nodes), onlyPods
 }
 
 func (s ClusterNetworkInfo) nodeAddrs() []netip.Addr {
@@ -190,35 +158,13 @@ func (s ClusterNetworkInfo) podCIDRsOf(n *corev1.Node) []netip.Prefix {
 	return Prefixes(n.Spec.PodCIDRs)
 }
 
-// clusterPodCIDRs derives the cluster's pod CIDRs from those of its nodes. The API does not expose the cluster CIDR,
-// and CIDRs that changed with every new node would break connections. It is therefore assumed to have the usual size,
-// narrowed where it would overlap others.
-func (s ClusterNetworkInfo) clusterPodCIDRs(others []netip.Prefix) []netip.Prefix {
-	groups := map[netip.Prefix][]netip.Prefix{} // by enclosing CIDR
-	for _, n := range s.Nodes {
-		for _, p := range usable(s.podCIDRsOf(n)) {
-			bits := podBits4
-			if p.Addr().Is6() {
-				bits = podBits6
-			}
-			wide := address.Widen(p, bits)
-			groups[wide] = append(groups[wide], p)
-		}
-	}
-
+// podBlocks returns the pod CIDRs of all nodes.
+func (s ClusterNetworkInfo) podBlocks() []netip.Prefix {
 	var out []netip.Prefix
-	for wide, parts := range groups {
-		switch cover := address.Cover(parts); {
-		case !address.Overlapping([]netip.Prefix{wide}, others):
-			out = append(out, wide)
-		case !address.Overlapping([]netip.Prefix{cover}, others):
-			out = append(out, cover)
-		default:
-			out = append(out, parts...)
-		}
+	for _, n := range s.Nodes {
+		out = append(out, s.podCIDRsOf(n)...)
 	}
-
-	return address.Merge(out)
+	return address.Merge(usable(out))
 }
 
 // unknownPodSubnet returns a subnet with pods that is outside the known pod and node CIDRs, if there is one.
@@ -449,7 +395,7 @@ func (s ClusterNetworkInfo) NoPodRange(own LocalCIDRs) string {
 	if p, ok := s.unknownPodSubnet(own); ok {
 		return fmt.Sprintf("pods with addresses in %s cannot be reached from the peer: they are in no known CIDR; %s", p, advice)
 	}
-	if len(own.Pods) == 0 && len(s.Nodes) > 0 {
+	if len(own.Pods)+len(s.Pods) == 0 && len(s.Nodes) > 0 && len(s.podBlocks()) == 0 {
 		return "no node has spec.podCIDRs; " + advice
 	}
 	return ""

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/spillway-dev/spillway/internal/network/address"
@@ -59,16 +58,20 @@ func contains(outer, inner netip.Prefix) bool {
 }
 
 // PodAndServiceCIDRs returns the CIDRs that have this cluster's pods and Services. In a flat network, those include the
-// node CIDRs.
+// subnets of the nodes, but not the room for growth in the node CIDRs, where other machines may be.
 func (s ClusterNetworkInfo) PodAndServiceCIDRs(own LocalCIDRs) []netip.Prefix {
-	out := slices.Concat(own.Pods, own.Services, own.API, s.Pods)
+	blocks := s.podBlocks()
+	occupied := slices.Concat(blocks, nodeSubnets(s.nodeAddrs()))
+
+	var flat []netip.Prefix
 	for _, cidr := range own.Nodes {
-		hasPodCIDR := func(n *corev1.Node) bool { return slices.ContainsFunc(s.podCIDRsOf(n), cidr.Overlaps) }
-		if len(own.Pods) == 0 || slices.ContainsFunc(s.Nodes, hasPodCIDR) {
-			out = append(out, cidr)
+		if len(own.Pods) == 0 || overlaps(cidr, blocks) {
+			flat = append(flat, address.Intersect(occupied, cidr)...)
 		}
 	}
-	return address.Merge(out)
+
+	flat = address.Condense(flat, 32, 128, address.MaxCIDRs)
+	return address.Merge(slices.Concat(own.Pods, own.Services, own.API, s.Pods, flat))
 }
 
 // OverlappingCIDRs returns, as text, those of cidrs that overlap one of others.

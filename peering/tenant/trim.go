@@ -89,7 +89,7 @@ func trimSlice(slice *discoveryv1.EndpointSlice) {
 }
 
 // trimPod keeps a pod's identity, pool, node, requests, phase and unschedulable condition for the ledger, its readiness
-// gate, its IPs for the tunnel, an unreported result, and the labels for shouldEnforce and limitDrains. The cache holds
+// gate, its IPs and origin for the tunnel, an unreported result, and the labels for shouldEnforce and limitDrains. The cache holds
 // every pod of the cluster, so it accounts for most of a provider's memory.
 func trimPod(pod *corev1.Pod) {
 	ready, conditions := readinessGateState(pod)
@@ -97,7 +97,7 @@ func trimPod(pod *corev1.Pod) {
 		conditions = append(conditions, c)
 	}
 
-	meta := trimmedMeta(&pod.ObjectMeta, v1alpha1.LabelTerms, v1alpha1.LabelPool, v1alpha1.LabelHoldExpired)
+	meta := trimmedMeta(&pod.ObjectMeta, v1alpha1.LabelTerms, v1alpha1.LabelPool, v1alpha1.LabelHoldExpired, v1alpha1.LabelOrigin)
 	meta.Annotations = ready
 	meta.DeletionTimestamp = pod.DeletionTimestamp
 	meta.DeletionGracePeriodSeconds = pod.DeletionGracePeriodSeconds

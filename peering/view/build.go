@@ -131,6 +131,12 @@ func (s *Snapshot) setLocalCIDRs(ranges []v1alpha1.NetworkRange) {
 			continue
 		}
 
+		// A pod CIDR keeps its kind, and thus its alias, when a node joins in it. Filters must not take that node for a pod.
+		hasAddrInCIDR := func(n Node) bool { return slices.ContainsFunc(n.Addrs, p.Contains) }
+		if r.Kind == v1alpha1.RangePods && slices.ContainsFunc(s.Nodes, hasAddrInCIDR) {
+			r.Kind = v1alpha1.RangeNodes
+		}
+
 		switch r.Kind {
 		case v1alpha1.RangePods:
 			s.Pods = append(s.Pods, p)

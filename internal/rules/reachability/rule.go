@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -124,13 +125,12 @@ func (s *Snapshot) addPeering(p *v1alpha1.Peering) {
 		return
 	}
 
-	for _, r := range tunnel.Remote.Ranges {
-		if i := slices.IndexFunc(tunnel.Aliases, func(a v1alpha1.Alias) bool { return a.Range == r.CIDR }); i >= 0 {
-			r.CIDR = tunnel.Aliases[i].As
+	for _, cidr := range network.PodCIDRs(tunnel.Remote) {
+		seenAs := cidr.String()
+		if i := slices.IndexFunc(tunnel.Aliases, func(a v1alpha1.Alias) bool { return a.Range == seenAs }); i >= 0 {
+			seenAs = tunnel.Aliases[i].As
 		}
-		if cidr, err := netip.ParsePrefix(r.CIDR); err == nil && r.Kind == v1alpha1.RangePods && r.StandsFor == "" {
-			s.podCIDRs[p.Name] = append(s.podCIDRs[p.Name], cidr)
-		}
+		s.podCIDRs[p.Name] = append(s.podCIDRs[p.Name], network.Prefixes([]string{seenAs})...)
 	}
 }
 

@@ -64,7 +64,9 @@ type Config struct {
 	Go func(run func(context.Context))
 	// OnChange is called when the Peerings with a tunnel need another reconcile. It must not block.
 	OnChange func()
-	Log      *zap.Logger
+	// Event records an Event on a Peering.
+	Event func(p *v1alpha1.Peering, eventType, reason, message string)
+	Log   *zap.Logger
 }
 
 // Controller reconciles the tunnels of one cluster. NodeChanged, PodChanged and BusyPeers are safe for concurrent
@@ -76,6 +78,7 @@ type Controller struct {
 
 	aliases    map[string][]address.Alias // the peer's aliases from the last reconcile, by Peering name
 	networks   map[string][]address.Alias // the same for the tenant's networks
+	announced  []v1alpha1.NetworkRange    // this cluster's CIDRs from the last reconcile of any Peering
 	knownCIDRs []netip.Prefix
 }
 
@@ -100,6 +103,9 @@ func (c *Controller) PodChanged(uid types.UID, pod *corev1.Pod) {
 func (c *Controller) Forget(name string) {
 	delete(c.aliases, name)
 	delete(c.networks, name)
+	if len(c.tunnels()) == 0 {
+		c.announced = nil
+	}
 }
 
 // KnownCIDRs returns the CIDRs that belong to this cluster alone and so cannot contain a peer's pods. It is nil until
@@ -141,7 +147,8 @@ func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alp
 	}
 	result := Result{Cluster: c.discovery.clusterInfo()}
 	result.Cluster.Outside = slices.DeleteFunc(result.Cluster.Outside, c.isPeerAddress)
-	result.LocalCIDRs = result.Cluster.Ranges()
+	result.Cluster.Twins = twinIPs(c.cfg.Caches.Pods.List())
+	result.LocalCIDRs = c.localCIDRs(result.Cluster)
 	result.LocalCIDRs.Beyond = transitCIDRs(p, c.cfg.Peerings(), c.cfg.Nodes.Busy, c.needsHairpin(p))
 
 	p, err := c.syncRemoteNetwork(ctx, p, &result)
@@ -208,7 +215,7 @@ func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, r
 		}
 	}
 
-	c.aliases[p.Name] = allocated.All
+	c.recordAliases(p, allocated.All)
 	applied := network.ParseAliases(p.Spec.Tunnel.Aliases)
 	result.aliases = slices.DeleteFunc(slices.Clone(allocated.All), func(s address.Alias) bool { return !slices.Contains(applied, s) })
 	return p, result, nil
@@ -224,7 +231,10 @@ func (c *Controller) isPeerAddress(addr netip.Addr) bool {
 }
 
 func (c *Controller) ensureStarted() {
-	c.startOnce.Do(func() { c.cfg.Go(c.discovery.run) })
+	c.startOnce.Do(func() {
+		c.discovery.podCIDRs.resume(c.tunnels())
+		c.cfg.Go(c.discovery.run)
+	})
 }
 
 func (c *Controller) updateKnownCIDRs() {

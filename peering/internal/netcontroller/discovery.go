@@ -50,6 +50,7 @@ type networkDiscovery struct {
 // pollResult holds the data that is polled rather than watched.
 type pollResult struct {
 	serviceCIDRs   []netip.Prefix
+	ipPools        []netip.Prefix
 	apiServiceIPs  []netip.Addr
 	apiServerAddrs []netip.Addr
 	podSubnets     []netip.Prefix    // subnets around the IPs of the polled pods, excluding hostNetwork pods
@@ -131,6 +132,7 @@ func (d *networkDiscovery) clusterInfo() network.ClusterNetworkInfo {
 		Gateways: d.cfg.Network.Gateways, Pods: d.cfg.Network.PodRanges, Services: found.serviceCIDRs, API: found.apiServiceIPs,
 		PodNets: found.podSubnets, Service: map[int]*corev1.Service{}, Holder: map[int]string{}, Port: d.cfg.Network.Port,
 		Reserved: slices.Clone(d.cfg.Network.Reserved), Outside: outside, Places: d.podCIDRs.byNode(), Samples: map[string]netip.Addr{},
+		Scattered: d.podCIDRs.isScattered(), IPPools: found.ipPools,
 	}
 
 	for node, pod := range found.samples {
@@ -275,7 +277,8 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 
 	found.podSubnets = address.Merge(found.podSubnets)
 	found.samples = samplePods(pods)
-	return found, nil
+	found.ipPools, err = d.podCIDRs.listIPPools(ctx)
+	return found, err
 }
 
 // listServiceCIDRs returns the cluster's Service CIDRs. Kubernetes before 1.33 does not serve them, so there they are

@@ -52,9 +52,34 @@ func (p *podCIDRTracker) checkPod(node *corev1.Node, pod *corev1.Pod) {
 	cidrs := network.Prefixes(node.Spec.PodCIDRs)
 	for _, a := range network.PodAddrs(pod) {
 		if !slices.ContainsFunc(cidrs, func(cidr netip.Prefix) bool { return cidr.Contains(a) }) {
-			p.neededOnce.Do(func() { close(p.needed) })
+			p.activate()
 		}
 	}
+}
+
+// resume activates the tracker if the previous leader needed it. The first poll may see no pod that does, and the CIDRs
+// of all pods would then be withdrawn.
+func (p *podCIDRTracker) resume(peerings []*v1alpha1.Peering) {
+	for _, peering := range peerings {
+		if t := peering.Status.Tunnel; t != nil && t.PodSource != "" && t.PodSource != string(podnet.PodCIDRs) {
+			p.activate()
+		}
+	}
+}
+
+func (p *podCIDRTracker) activate() { p.neededOnce.Do(func() { close(p.needed) }) }
+
+// isScattered reports whether the pods' addresses follow no blocks that the API shows.
+func (p *podCIDRTracker) isScattered() bool {
+	return isClosed(p.needed) && p.finder.Network().Source == podnet.Pods
+}
+
+// listIPPools returns the CNI plugin's pools, unless spec.podCIDRs is correct.
+func (p *podCIDRTracker) listIPPools(ctx context.Context) ([]netip.Prefix, error) {
+	if !isClosed(p.needed) {
+		return nil, nil
+	}
+	return podnet.ListIPPools(ctx, p.cfg.REST)
 }
 
 func isClosed(c <-chan struct{}) bool {
@@ -105,7 +130,7 @@ func (p *podCIDRTracker) run(ctx context.Context) {
 
 	wg.Go(func() { objects.Run(ctx) })
 	wg.Go(func() { p.cfg.Caches.RunPods(ctx) })
-	for _, synced := range []<-chan struct{}{objects.Synced(), p.cfg.Caches.Pods.Synced()} {
+	for _, synced := range []<-chan struct{}{objects.Synced(), p.cfg.Caches.Nodes.Synced(), p.cfg.Caches.Pods.Synced()} {
 		select {
 		case <-ctx.Done():
 			return

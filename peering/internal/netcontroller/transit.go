@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -102,27 +101,11 @@ func poolHasCapacity(pools []netip.Prefix) bool {
 
 // podAliases returns the aliases of a peer's pod CIDRs or, in a flat network, of its node CIDRs.
 func podAliases(p *v1alpha1.Peering) []network.TransitCIDR {
-	if p.Spec.Tunnel.Remote == nil {
-		return nil
+	var out []network.TransitCIDR
+	for _, a := range network.PodAliases(&p.Spec) {
+		out = append(out, network.TransitCIDR{Prefix: a.As, StandsFor: network.CIDRDigest(p.Spec.ClusterID, a.Range)})
 	}
-
-	aliases := network.PeerAliases(&p.Spec)
-	for _, kind := range []v1alpha1.RangeKind{v1alpha1.RangePods, v1alpha1.RangeNodes} {
-		var out []network.TransitCIDR
-		for _, r := range p.Spec.Tunnel.Remote.Ranges {
-			i := slices.IndexFunc(aliases, func(a address.Alias) bool { return a.Range.String() == r.CIDR })
-			if r.Kind == kind && i >= 0 && r.StandsFor == "" {
-				out = append(out, network.TransitCIDR{Prefix: aliases[i].As,
-					StandsFor: network.CIDRDigest(p.Spec.ClusterID, aliases[i].Range)})
-			}
-		}
-
-		if len(out) > 0 {
-			return out
-		}
-	}
-
-	return nil
+	return out
 }
 
 // BusyPeers returns the sorted, comma-separated names of the tunnel peers that run offloaded pods. Transit CIDRs may
