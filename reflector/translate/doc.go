@@ -74,6 +74,12 @@ type Env struct {
 	// addresses are unchanged. It must be pure.
 	MapIP func(netip.Addr) netip.Addr
 
+	// HasAliases is true if MapIP is expected to map the address of every twin, possibly after a delay.
+	HasAliases bool
+
+	// HasNeighbors reports whether a CIDR of the peer also contains machines outside its cluster. If nil, none does.
+	HasNeighbors func(netip.Prefix) bool
+
 	// MapOwn returns the address at which the peer reaches an address of home, or an invalid address if it is
 	// unreachable. If nil, addresses are unchanged. It must be pure.
 	MapOwn func(netip.Addr) netip.Addr

@@ -140,7 +140,7 @@ func (t *policyTranslator) ipBlockPeers(local *networkingv1.IPBlock) []networkin
 		return nil
 	}
 	var out []networkingv1.NetworkPolicyPeer
-	for _, b := range translateNetworks(b, translateIPBlock(b, t.views), t.Networks) {
+	for _, b := range translateNetworks(b, t.keepNeighbors(b, translateIPBlock(b, t.views)), t.Networks) {
 		out = append(out, networkingv1.NetworkPolicyPeer{IPBlock: b.toAPI()})
 	}
 	return out

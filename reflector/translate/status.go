@@ -49,6 +49,9 @@ func PodStatus(local, twin *corev1.Pod, env Env) corev1.PodStatus {
 		})
 	}
 
+	if awaitsAlias(local, twin, env) {
+		holdForAlias(&s, twin)
+	}
 	return s
 }
 

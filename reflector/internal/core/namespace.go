@@ -92,6 +92,8 @@ func (ns *RemoteNamespace) Env() translate.Env {
 	}
 
 	if peer := state.Addresses; peer != nil {
+		env.HasAliases = peer.HasAliases()
+		env.HasNeighbors = peer.HasNeighbors
 		env.MapIP = func(remote netip.Addr) netip.Addr {
 			local, _ := peer.Map(remote) // an unmapped address is invalid, and is not shown
 			return local
