@@ -15,10 +15,11 @@ const watchSkew = time.Second
 //   - Spillway removes no serving pod that its workload's budget or availability needs.
 //   - A StatefulSet's pod does not run twice.
 //   - A pod whose twin has succeeded does not fail, disappear or run again.
+//   - A running pod keeps its podIP.
 func (h *History) CheckSafety() []Violation {
 	var violations []Violation
 	for _, pod := range h.Pods {
-		violations = slices.Concat(violations, h.checkAvailability(pod), h.checkRunsOnce(pod), h.checkResult(pod))
+		violations = slices.Concat(violations, h.checkAvailability(pod), h.checkRunsOnce(pod), h.checkResult(pod), h.checkKeepsIP(pod))
 	}
 	return violations
 }

@@ -171,11 +171,11 @@ func (f *fixture) spillway(ctx context.Context, args ...string) error {
 
 // ensurePeered lets home borrow from a provider. It retries, because an earlier peering may still be terminating.
 func (f *fixture) ensurePeered(ctx context.Context, peer string) error {
-	args := []string{"peer", "--remote-context", peer, "--tunnel", "Off"}
+	args := []string{"peer", "--remote-context", peer, "--tunnel", "Tunnel"}
 	if peer == cloud {
 		args = append(args, "--pool", "a:pool=a", "--pool", "b:pool=b")
 	}
-	return framework.PollUntil(ctx, timeout, func(ctx context.Context) error { return f.spillway(ctx, args...) })
+	return f.peerWithTunnel(ctx, peer, args)
 }
 
 func (f *fixture) observed(name string) invariants.Cluster {

@@ -118,7 +118,7 @@ func (r *round) operate() error {
 		return err
 	}
 
-	tasks := []func() error{r.collectFinishedTwins}
+	tasks := []func() error{r.collectFinishedTwins, r.scaleProvider}
 	for _, f := range r.faults {
 		random := r.random.fork()
 		tasks = append(tasks, func() error { return r.inject(f, random) })
