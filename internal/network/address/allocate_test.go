@@ -238,7 +238,7 @@ func checkInvariants(t *testing.T, r Request, got []Alias) {
 
 		always := slices.ContainsFunc(r.Ranges, func(cidr PeerCIDR) bool { return cidr.Prefix == a.Range && cidr.AlwaysAlias })
 		unapproved := slices.ContainsFunc(r.Ranges, func(cidr PeerCIDR) bool { return cidr.Prefix == a.Range && cidr.Unapproved })
-		before := slices.Contains(r.Previous, Alias{a.Range, a.Range})
+		before := slices.ContainsFunc(r.Previous, func(p Alias) bool { return p.As == p.Range && Contains(p.Range, a.Range) })
 		if a.As == a.Range && (always || (unapproved && !before)) {
 			t.Fatalf("%s is not translated", a.Range)
 		}
