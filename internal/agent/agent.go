@@ -185,6 +185,10 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.renewNodeLeases(ctx)
 		return nil
 	})
+	run("isolation", func(ctx context.Context) error {
+		a.reportIsolation(ctx)
+		return nil
+	})
 	run("http", a.serve)
 
 	start := a.dns.start

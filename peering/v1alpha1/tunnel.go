@@ -353,6 +353,13 @@ type TunnelStatus struct {
 	// +listType=map
 	// +listMapKey=slot
 	Paths []TunnelPath `json:"paths,omitempty"`
+
+	// isolatedNodes lists the nodes of this cluster whose agents have reached no gateway for 20s. A consumer reports its
+	// pods on these nodes as not Ready. Agents before chart 0.5 report nothing.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=1000
+	IsolatedNodes []IsolatedNode `json:"isolatedNodes,omitempty"`
 }
 
 // OpenPorts specifies on which ports a peer can reach Service endpoints.

@@ -91,6 +91,7 @@ func trimPeering(p *v1alpha1.Peering) {
 			tunnel.Paths[i] = v1alpha1.TunnelPath{Up: path.Up, MTU: path.MTU}
 		}
 		tunnel.KeyRotation = nil
+		tunnel.IsolatedNodes = nil
 		if tunnel.Local != nil {
 			tunnel.Local.SampleNodes = nil
 			tunnel.Local.SamplePods = nil

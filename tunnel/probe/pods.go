@@ -4,14 +4,11 @@ package probe
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/spillway-dev/spillway/tunnel"
 )
@@ -209,15 +206,10 @@ func (p *PodProber) record(pod Pod, result podResult) {
 	}
 }
 
-// probePod opens a TCP connection to a pod. Any response, usually a refusal, shows that the pod is reachable.
+// probePod probes a pod and, if that is silent, its node.
 func probePod(ctx context.Context, pod Pod) podResult {
-	dialer := net.Dialer{Timeout: podProbeTimeout, LocalAddr: &net.TCPAddr{IP: pod.Local.AsSlice()}}
-	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(pod.Remote, tunnel.ProbePort).String())
 	switch {
-	case err == nil:
-		_ = conn.Close()
-		return podReachable
-	case errors.Is(err, unix.ECONNREFUSED):
+	case kernelAnswers(ctx, &net.TCPAddr{IP: pod.Local.AsSlice()}, pod.Remote):
 		return podReachable
 	case nodeAnswers(ctx, pod):
 		return podUnreachable

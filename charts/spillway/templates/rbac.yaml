@@ -420,7 +420,7 @@ rules:
     resources: [configmaps]
     resourceNames: [spillway-pods]
     verbs: [get, list, watch]
-  # Acquire and renew gateway slots.
+  # Acquire and renew gateway slots, and report a node that reaches no gateway.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, list, watch, create, update, patch]

@@ -2054,6 +2054,30 @@ spec:
                       type: string
                     type: array
                     x-kubernetes-list-type: atomic
+                  isolatedNodes:
+                    description: |-
+                      isolatedNodes lists the nodes of this cluster whose agents have reached no gateway for 20s. A consumer reports its
+                      pods on these nodes as not Ready. Agents before chart 0.5 report nothing.
+                    items:
+                      description: IsolatedNode is a node that cannot reach a gateway
+                        of its cluster, and therefore no peer.
+                      properties:
+                        name:
+                          description: name is the name of the node.
+                          maxLength: 253
+                          type: string
+                        port:
+                          description: port is the protocol and port on which the
+                            gateways do not answer, for example "UDP 5380".
+                          maxLength: 32
+                          type: string
+                      required:
+                      - name
+                      - port
+                      type: object
+                    maxItems: 1000
+                    type: array
+                    x-kubernetes-list-type: atomic
                   keyRotation:
                     description: keyRotation is the progress of the latest rotation
                       of this cluster's keys.
