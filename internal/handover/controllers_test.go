@@ -260,6 +260,9 @@ func (w *world) runPods() {
 				if isTwin || !w.nativeNeverReady {
 					o.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(w.now)}}
 				}
+				if isTwin && w.twinReadiness != nil {
+					o.Status.Conditions = []corev1.PodCondition{*w.twinReadiness}
+				}
 			})
 		}
 	}

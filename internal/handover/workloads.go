@@ -254,6 +254,9 @@ func whyNotReady(pod *corev1.Pod) string {
 	if pod == nil {
 		return " (it does not exist)"
 	}
+	if podstatus.LacksNetwork(pod) {
+		return fmt.Sprintf(" (%s)", podstatus.Condition(pod, corev1.PodReady).Message)
+	}
 
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		if w := c.State.Waiting; w != nil {

@@ -49,6 +49,7 @@ type world struct {
 	statuses map[types.UID][3]int32 // what the status of each workload was last computed from
 
 	tunnelDown, nativeNeverReady, twinsNeverStop bool
+	twinReadiness                                *corev1.PodCondition // replaces the Ready condition of new twins; may be nil
 	// disturbed is true once a user has started pods that the handover had stopped, or removed some.
 	disturbed bool
 	// userDeploys is true if a user may deploy the application in the cloud, on empty disks, while there is no fence.

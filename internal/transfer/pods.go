@@ -162,7 +162,14 @@ func (p *planner) trackReadiness() {
 			since = &ready.LastTransitionTime
 		}
 	}
-	p.status.PodDown = !slices.ContainsFunc(p.users(), isReady) && (p.status.PodDown || p.since(since) > p.maxDowntime())
+
+	failed := p.since(since) > p.maxDowntime() && !p.awaitsNetwork()
+	p.status.PodDown = !slices.ContainsFunc(p.users(), isReady) && (p.status.PodDown || failed)
+}
+
+// awaitsNetwork reports whether the pod has no network, which a copy needs too. Stopping the pod early would gain nothing.
+func (p *planner) awaitsNetwork() bool {
+	return p.copies() && slices.ContainsFunc(p.users(), podstatus.LacksNetwork)
 }
 
 // mustHaveStopped reports whether the kubelet of a deleted pod has been alive for long enough to kill its containers.

@@ -41,7 +41,7 @@ func (p *planner) start() *Step {
 	}
 
 	p.status.Volumes = records
-	p.status.PodDown = p.spec.IsWayBack() && !slices.ContainsFunc(p.users(), isReady)
+	p.status.PodDown = p.spec.IsWayBack() && !slices.ContainsFunc(p.users(), isReady) && !p.awaitsNetwork()
 	return p.enter(v1alpha1.TransferPreparing, "preparing the volumes")
 }
 

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 )
 
 const (
@@ -17,9 +19,10 @@ const (
 
 // isStuck reports whether a pod has been not Ready in its peer for stuckTimeout, and when that time ends. The pod's
 // state is unknown while its node is not Ready, so due is then zero, and the timeout restarts when the node recovers.
+// The same holds while the pod has no network.
 func (p *pass) isStuck(c *candidatePod) (stuck bool, due time.Time) {
 	i, known := p.snapshot.byName[c.Spec.NodeName]
-	if !known || Ready(c.Pod.Pod) {
+	if !known || Ready(c.Pod.Pod) || podstatus.LacksNetwork(c.Pod.Pod) {
 		return false, time.Time{}
 	}
 

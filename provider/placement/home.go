@@ -12,6 +12,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -258,7 +259,7 @@ func (h *returnPlanner) consider(c *candidatePod) {
 		return
 	}
 
-	if !Ready(c.Pod.Pod) {
+	if !Ready(c.Pod.Pod) && !podstatus.LacksNetwork(c.Pod.Pod) {
 		stuck, due := h.isStuck(c)
 		if stuck && !c.canTakeBack() && !c.isTakenBack() {
 			h.moveStuck(c)

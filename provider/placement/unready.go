@@ -27,6 +27,10 @@ func WhyNotReady(pod *corev1.Pod) string {
 		return ""
 	}
 
+	if podstatus.LacksNetwork(pod) {
+		return formatReason(podstatus.ReasonNetworkUnavailable, podstatus.Condition(pod, corev1.PodReady).Message)
+	}
+
 	for _, c := range pod.Status.Conditions {
 		unscheduled := c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonUnschedulable
 		if c.Status == corev1.ConditionFalse && (unscheduled || c.Type == v1alpha1.PodConditionOffloaded) {

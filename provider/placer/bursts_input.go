@@ -25,7 +25,7 @@ type burstInput struct {
 	others   []*v1alpha1.OffloadPolicy // policies without when: Burst, which get no burst conditions
 	index    map[types.NamespacedName]int
 	virtual  map[string]*corev1.Node // by name
-	settled  map[types.UID]bool
+	settled  map[settledKey]bool
 }
 
 // cachedRequests caches the requests of one version of a pod.
@@ -37,7 +37,7 @@ type cachedRequests struct {
 func (b *burstController) collectInput(pods []*corev1.Pod, now time.Time) *burstInput {
 	nodes := b.caches.Nodes()
 	g := &burstInput{
-		index: map[types.NamespacedName]int{}, virtual: map[string]*corev1.Node{}, settled: map[types.UID]bool{},
+		index: map[types.NamespacedName]int{}, virtual: map[string]*corev1.Node{}, settled: map[settledKey]bool{},
 		input: placement.Input{Now: now, Nodes: nodes, History: b.history, NamespaceLabels: b.cfg.NamespaceLabels},
 	}
 	var virtual []*corev1.Node
@@ -230,7 +230,8 @@ func (b *burstController) movable(g *burstInput, pod *corev1.Pod) (movable, sett
 		return false, false
 	}
 
-	settled, known := g.settled[owner.UID]
+	key := settledKey{owner: owner.UID, lacksNetwork: podstatus.LacksNetwork(pod)}
+	settled, known := g.settled[key]
 	if known {
 		return true, settled
 	}
@@ -240,17 +241,24 @@ func (b *burstController) movable(g *burstInput, pod *corev1.Pod) (movable, sett
 		return false, false
 	}
 
-	settled = hasAllReplicasReady(w)
-	g.settled[owner.UID] = settled
+	settled = hasAllReplicasReady(w, key.lacksNetwork)
+	g.settled[key] = settled
 	return true, settled
+}
+
+// settledKey identifies the pods that wait for the same replicas. A pod without a network does not wait for others like
+// it, so it comes home when it would have with a network. A pod that serves waits for them.
+type settledKey struct {
+	owner        types.UID
+	lacksNetwork bool
 }
 
 // hasAllReplicasReady reports whether a workload has enough Ready pods. Released pods count until they are evicted, so
 // that maxConcurrent moves run continuously instead of in batches.
-func hasAllReplicasReady(w placement.Workload) bool {
+func hasAllReplicasReady(w placement.Workload, ignoreNetwork bool) bool {
 	ready := int32(0)
 	for _, m := range w.Members {
-		if placement.Ready(m.Pod) {
+		if placement.Ready(m.Pod) || (ignoreNetwork && podstatus.LacksNetwork(m.Pod)) {
 			ready++
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
@@ -40,7 +41,8 @@ func newCheckedMover(cfg Config, mover Mover) *checkedMover {
 
 // Move implements Mover. It refuses a move that has an obstacle.
 func (o *checkedMover) Move(ctx context.Context, m placement.Move) (refused bool, err error) {
-	if m.Kind == placement.Restore || !placement.Ready(m.Pod) || m.Pod.Labels[v1alpha1.LabelMoving] != "" {
+	failing := !placement.Ready(m.Pod) && !podstatus.LacksNetwork(m.Pod)
+	if m.Kind == placement.Restore || failing || m.Pod.Labels[v1alpha1.LabelMoving] != "" {
 		return o.Mover.Move(ctx, m) // the pod serves no traffic, or its move has already started
 	}
 	o.mu.Lock()

@@ -41,6 +41,7 @@ const (
 	reasonCompleted   = "Completed"
 	reasonHolds       = "Holds"
 	reasonNoPods      = "NoPods"            // the workloads have no pods
+	reasonNoNetwork   = "NoNetwork"         // a pod in a peer has no path to home
 	reasonUnpeered    = "Unpeered"          // the destination is no longer a peer
 	reasonNotAllowed  = "OffloadNotAllowed" // a data residency rule forbids the pods' next place
 )
@@ -226,16 +227,15 @@ func (a *stateMachine) syncStep() {
 	if a.status.StepTime == nil {
 		a.status.StepTime = a.timestamp()
 	}
-	if a.hasNoPods() {
+	if reason, why := a.suspension(); reason != "" {
 		a.status.ReadyTime = nil
 		a.status.Step = max(a.status.Step, 1)
-		a.setProgress(v1alpha1.MigrationMoving, reasonNoPods,
-			a.inStep("its workloads have no pods now; waiting for pods before the step can pass"))
+		a.setProgress(v1alpha1.MigrationMoving, reason, a.inStep(why))
 		return
 	}
 	if progressing := meta.FindStatusCondition(a.m.Status.Conditions, v1alpha1.ConditionProgressing); progressing != nil &&
-		progressing.Reason == reasonNoPods {
-		a.status.StepTime = a.timestamp() // the time without pods does not count
+		(progressing.Reason == reasonNoPods || progressing.Reason == reasonNoNetwork) {
+		a.status.StepTime = a.timestamp() // the time of the suspension does not count
 	}
 	if !a.isStepSettled() {
 		a.status.ReadyTime = nil
@@ -298,12 +298,12 @@ func (a *stateMachine) completeStep() {
 	a.finish(v1alpha1.MigrationCompleted, reasonCompleted, a.completedMessage())
 }
 
-// fail applies spec.onFailure.
+// fail applies spec.onFailure. While a pod has no network it pauses, because an outage must not move pods or volumes.
 func (a *stateMachine) fail(reason string, why statusText) {
 	if reason == reasonGateFailed {
 		a.setCondition(v1alpha1.ConditionGateHolds, metav1.ConditionFalse, reason, why.message)
 	}
-	if a.spec.OnFailure == v1alpha1.FailurePause {
+	if a.spec.OnFailure == v1alpha1.FailurePause || networkOutage(a.view.Workloads...) != "" {
 		const advice = "; to retry, change the spec or set and unset spec.paused; to roll back, set spec.rollback"
 		a.pause(reason, statusText{message: why.message + advice, detail: why.detail + advice})
 		return

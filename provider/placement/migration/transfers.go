@@ -219,6 +219,10 @@ func (a *stateMachine) startTransfer(mw v1alpha1.MigratedWorkload, move volumeMo
 		return transferStep{reason: v1alpha1.ReasonTransferRefused, message: why}
 	}
 
+	if why := networkOutage(w); why != "" && move.spec.Method != v1alpha1.TransferDiscardWrites {
+		return transferStep{message: "the next transfer waits, because " + why}
+	}
+
 	// A way back must not wait for the pod whose failure is the reason for it.
 	_, ready := countReady(w, placement.Home)
 	if ready < w.Replicas && (!move.spec.IsWayBack() || move.isServing()) {
