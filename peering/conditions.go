@@ -40,6 +40,9 @@ type observation struct {
 	paths     []v1alpha1.TunnelPath    // as measured by the gateways
 	announced *v1alpha1.ClusterNetwork // to the peer; nil while unknown
 
+	isolatedNodes []v1alpha1.IsolatedNode // of this cluster
+	outage        peerOutage              // consumer
+
 	exchangeErr     error  // provider: why the tenant may not exchange Services
 	servicesProblem string // why Services are not exchanged; empty if they are
 }
@@ -96,6 +99,7 @@ func computeConditions(before []metav1.Condition, o observation) []metav1.Condit
 	apply(v1alpha1.ConditionNodeReady, o.spec.Borrow != nil, nodeReadyCondition)
 	setCondition(&out, v1alpha1.ConditionReady, ready, o.generation)
 	apply(v1alpha1.ConditionServicesExchanged, o.spec.Services != nil, servicesExchangedCondition) // these do not affect Ready
+	apply(v1alpha1.ConditionNetworkAvailable, o.lacksNetwork(), networkAvailableCondition)
 	apply(v1alpha1.ConditionNetworksOpen, o.declaresNetworks(), networksOpenCondition)
 	apply(v1alpha1.ConditionNodeGuarded, o.spec.Borrow != nil && o.node.GuardErr != nil, nodeGuardedCondition)
 	apply(v1alpha1.ConditionCredentialRotated, o.credential.RotationReason != "", func(o observation) conditionState {

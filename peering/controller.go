@@ -92,6 +92,7 @@ type Controller struct {
 	credentials   map[string]*credential.Manager // one for each of links; worker only
 	received      map[string]string              // the credential of the last Event, by Peering name; worker only
 	evacuations   map[string]evacuationPass      // by Peering name; worker only
+	outages       map[string]peerOutage          // by Peering name; worker only
 	lastNodes     map[string]Node                // the last Node passed to VirtualNodes, by Peering name; worker only
 }
 
@@ -105,6 +106,7 @@ func New(cfg Config) (*Controller, error) {
 	c := &Controller{
 		cfg: cfg, client: peerings, status: newStatusWriter(peerings), links: map[string]*link.Link{}, lastNodes: map[string]Node{},
 		credentials: map[string]*credential.Manager{}, received: map[string]string{}, evacuations: map[string]evacuationPass{},
+		outages: map[string]peerOutage{},
 		queue: workqueue.NewTypedRateLimitingQueueWithConfig(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[string](50*time.Millisecond, 10*time.Second),
 			workqueue.TypedRateLimitingQueueConfig[string]{Name: "peerings", MetricsProvider: metrics.Queues{}}),
@@ -283,6 +285,7 @@ func (c *Controller) initialStatus(ctx context.Context, p *v1alpha1.Peering, tun
 	}
 
 	obs.tunnel = tunnel
+	c.publishIsolatedNodes(p.Name, status, &obs)
 	if status.Tunnel != nil {
 		obs.announced = status.Tunnel.Local
 	}
@@ -299,6 +302,7 @@ func (c *Controller) forget(name string) {
 	delete(c.inventories.written, name)
 	delete(c.received, name)
 	delete(c.evacuations, name)
+	delete(c.outages, name)
 	c.network.Forget(name)
 	c.status.forget(name)
 	c.tenants.Forget(name)
@@ -371,6 +375,7 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 		}
 	}
 
+	c.observeOutage(p, obs)
 	if err := c.ensureNode(ctx, p, l, obs.link, obs.isTunnelDown()); err != nil {
 		obs.linkErr = err
 		c.queue.AddAfter(p.Name, 2*time.Second)

@@ -77,6 +77,8 @@ type Node struct {
 	StorageLimit     string               // the quantity of storage that the peer shares; empty means no limit
 	Features         []string             // the sorted node features to declare
 	TunnelDown       bool                 // the peer has a tunnel that carries no traffic
+	TunnelLost       bool                 // the tunnel has been down for so long that no pod in the peer is Ready
+	IsolatedNodes    map[string]string    // the peer's nodes that reach no gateway, with the blocked port
 	Lost             bool
 	Since            time.Time // if Lost, the time of the peer's last response
 	Reason, Message  string    // if Lost, the cause

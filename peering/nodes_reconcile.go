@@ -70,7 +70,9 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	last.OwnAddresses = network.LocalAddressTable(&p.Spec)
 	last.OwnPods = network.OwnPods(p)
 	last.HomeAPI = network.OwnAPI(p, last.OwnAddresses)
-	last.TunnelDown = tunnelDown
+	last.TunnelLost = c.outages[p.Name].tunnelLost
+	last.TunnelDown = tunnelDown || last.TunnelLost
+	last.IsolatedNodes = c.outages[p.Name].blockedPorts()
 	last.Networks = network.OwnNetworks(p)
 	last.HomeZones = len(p.Spec.Borrow.DNSZones) > 0
 

@@ -115,6 +115,10 @@ type Peer struct {
 	Features []string
 	// TunnelDown is true if the peer has a tunnel that carries no traffic.
 	TunnelDown bool
+	// TunnelLost is true if the tunnel has been down for so long that no pod in the peer is Ready.
+	TunnelLost bool
+	// IsolatedNodes has the peer's nodes that reach no gateway, with the blocked port. Their pods are not Ready.
+	IsolatedNodes map[string]string
 	// Lost is true if the peer has been unreachable for longer than the hysteresis. Since is the time of its last
 	// response. Reason and Message go into the node's Ready condition.
 	Lost            bool

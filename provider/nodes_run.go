@@ -160,6 +160,7 @@ func (n *Nodes) reflectorStateLocked(v *runningPeer) reflector.State {
 		Networks: peer.Networks, HomeZones: peer.HomeZones, HostnameOverride: portability.SupportsHostnameOverride(peer.Version),
 		Nameservers: peer.Nameservers, ClusterDomain: peer.ClusterDomain, IngressClass: peer.IngressClass,
 		NoIngressToNames: peer.NoIngressToNames, Lost: peer.Lost, Since: peer.Since, Pools: pools, Offers: offers,
+		TunnelLost: peer.TunnelLost, IsolatedNodes: peer.IsolatedNodes,
 		Terms: reflector.Terms{
 			PriorityClass: peer.TwinClass, Nodes: peer.TwinNodes, Grace: peer.TwinGrace, Taints: peer.TwinTaints, Budgets: peer.TwinBudgets,
 			BudgetPools: peer.TwinBudgetPools, Protection: v1alpha1.DisruptionProtection(peer.TwinProtection),

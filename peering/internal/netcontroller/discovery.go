@@ -76,7 +76,7 @@ func newNetworkDiscovery(cfg *Config) *networkDiscovery {
 		Changed: func(before, current *coordinationv1.Lease) {
 			name := cmp.Or(current, before).Name
 			if _, ok := network.SlotOf(name); (ok && holderOf(before) != holderOf(current)) ||
-				(name == v1alpha1.RoutesLease && !sameRoutes(before, current)) {
+				(name == v1alpha1.RoutesLease && !sameRoutes(before, current)) || !sameIsolation(before, current) {
 				cfg.OnChange()
 			}
 		},

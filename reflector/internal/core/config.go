@@ -131,6 +131,10 @@ type State struct {
 	Pools map[string]Pool
 	// Offers has the offer of each virtual node, by name. When one grows, pods that exceeded the quota are retried.
 	Offers map[string]corev1.ResourceList
+	// TunnelLost is true if the tunnel has been down for so long that no pod in the peer is Ready.
+	TunnelLost bool
+	// IsolatedNodes has the peer's nodes that reach no gateway, with the blocked port. Their pods are not Ready.
+	IsolatedNodes map[string]string
 	// Lost is true if the peer has been unreachable for longer than the virtual node's hysteresis. Since is when it
 	// last responded.
 	Lost  bool

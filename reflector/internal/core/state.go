@@ -1,6 +1,7 @@
 package core
 
 import (
+	"maps"
 	"slices"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
@@ -33,7 +34,8 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 	networkChanged := !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.NodeIPs, after.NodeIPs) ||
 		len(before.Networks) != len(after.Networks) || before.HomeZones != after.HomeZones
 	offerChanged := before.Terms.Protection != after.Terms.Protection || !apiequality.Semantic.DeepEqual(before.Pools, after.Pools)
-	if networkChanged || offerChanged {
+	outageChanged := before.TunnelLost != after.TunnelLost || !maps.Equal(before.IsolatedNodes, after.IsolatedNodes)
+	if networkChanged || offerChanged || outageChanged {
 		for _, pod := range p.Pods.List() {
 			p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
 		}

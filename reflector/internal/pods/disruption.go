@@ -60,10 +60,16 @@ func planDisruption(local *corev1.Pod, cause corev1.PodCondition, env planEnv) s
 // planStopServing copies the loss of readiness from the twin of a terminating pod. A Service without ready endpoints
 // uses those that are terminating, for as long as their pods are Ready.
 func planStopServing(local, twin *corev1.Pod, env planEnv) step {
-	if !podstatus.IsReady(local) || podstatus.IsReady(twin) || env.peerLost {
+	serves := podstatus.IsReady(twin) && env.networkOutage == ""
+	if !podstatus.IsReady(local) || serves || env.peerLost {
 		return step{kind: core.StepNone}
 	}
+
 	notReady := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: "ContainersNotReady"}
+	if env.networkOutage != "" {
+		notReady.Reason = podstatus.ReasonNetworkUnavailable
+		notReady.Message = env.networkOutage
+	}
 	return planStatus(local, translate.StatusWithCondition(local, notReady, metav1.NewTime(env.apiNow())))
 }
 

@@ -68,6 +68,8 @@ type planEnv struct {
 	poolRemoved bool
 	// peerLost is true if the peer has been unreachable for longer than the virtual node's hysteresis.
 	peerLost bool
+	// networkOutage is why the twin has no path to home; empty if it has one, or if that is unknown.
+	networkOutage string
 }
 
 // apiNow returns the current time on the clock of home's API server.
@@ -287,6 +289,7 @@ func planWithTwin(local, twin *corev1.Pod, env planEnv) step {
 
 	env.Now = env.apiNow()
 	status := translate.PodStatus(local, twin, env.Env)
+	applyNetworkOutage(&status, local, env)
 	s := planStatus(local, status)
 	s.message = disruptionMessage(local, &status, env.NodeName)
 	if s.message != "" {

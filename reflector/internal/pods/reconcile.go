@@ -184,6 +184,7 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 	if twin != nil {
 		env.SandboxFailure = c.pair.SandboxFailures.Get(twin)
 		env.ScaleUp = c.pair.ScaleUps.Get(twin)
+		env.networkOutage = networkOutage(c.pair.Config.Peer, c.pair.State(), twin)
 	}
 
 	deletion := c.twinDeletion(local.UID)
