@@ -42,6 +42,7 @@ func checks() []check {
 		{"peering", true, checkPeerings},
 		{"controllers", true, checkControllers},
 		{"networks", false, checkNetworks},
+		{"node to gateway", false, checkIsolation},
 		{"agents", false, checkAgents},
 		{"kernel", false, checkKernels},
 		{"pod network", false, checkPodNetwork},

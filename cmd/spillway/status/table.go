@@ -200,7 +200,11 @@ func conditionProblems(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []conditi
 }
 
 func newConditionProblem(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) conditionProblem {
-	return conditionProblem{c.Type, string(c.Status), c.Reason, c.Message, peerings.Advise(ref, p, c)}
+	action := peerings.Advise(ref, p, c)
+	if c.Reason == v1alpha1.ReasonNodesIsolated {
+		action = peerings.IsolationAdvice
+	}
+	return conditionProblem{c.Type, string(c.Status), c.Reason, c.Message, action}
 }
 
 func newUsage(pods []*corev1.Pod, offered corev1.ResourceList) *usage {
