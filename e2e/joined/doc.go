@@ -10,4 +10,5 @@
 //suite:needs cores=0.6 memory=4GiB takes=2m15s only=TestNetworks
 //suite:needs cores=0.6 memory=3GiB takes=1m only=TestIPTables
 //suite:needs cores=0.6 memory=5GiB takes=1m only=TestManyExports
+//suite:needs cores=0.6 memory=3GiB takes=4m only=TestNoNetwork
 package joined

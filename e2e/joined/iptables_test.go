@@ -63,6 +63,12 @@ func TestIPTables(t *testing.T) {
 // a gateway.
 func newEnvWithWorkers(t *testing.T) *testEnv {
 	t.Helper()
+	return newEnv(t, lab.ClusterOptions{Name: east, Real: 3, PodCIDR: "10.1.0.0/16"}, lab.ClusterOptions{Name: west, Real: 2, PodCIDR: "10.1.0.0/16"})
+}
+
+// newEnv starts a lab for one test. In a cluster with several nodes, the last one is not a gateway.
+func newEnv(t *testing.T, clusters ...lab.ClusterOptions) *testEnv {
+	t.Helper()
 	framework.SkipUnlessRealNodes(t)
 	env := &testEnv{clusters: map[string]*testCluster{}, agents: map[string]*nodeAgent{}}
 	t.Cleanup(func() {
@@ -79,7 +85,6 @@ func newEnvWithWorkers(t *testing.T) *testEnv {
 		t.Fatal(err)
 	}
 
-	clusters := []lab.ClusterOptions{{Name: east, Real: 3, PodCIDR: "10.1.0.0/16"}, {Name: west, Real: 2, PodCIDR: "10.1.0.0/16"}}
 	if env.lab, err = lab.Up(t.Context(), lab.Options{Progress: os.Stderr, Clusters: clusters}); err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +94,7 @@ func newEnvWithWorkers(t *testing.T) *testEnv {
 	}
 
 	for _, c := range clusters {
-		if err := env.addCluster(t.Context(), env.lab.Cluster(c.Name), c.Real-1); err != nil {
+		if err := env.addCluster(t.Context(), env.lab.Cluster(c.Name), max(1, c.Real-1)); err != nil {
 			t.Fatal(err)
 		}
 	}
