@@ -18,9 +18,14 @@ import (
 const referencesKey = " references"
 
 // trimLocalPod trims a pod that is not a twin, and returns its size in the cache. In addition to what trimPod keeps,
-// it keeps the labels and the digests of the pod's Secrets and ConfigMaps, because openPodIPs needs them.
+// it keeps the labels and the digests of the pod's Secrets and ConfigMaps, because openPodIPs needs them. A pod
+// whose volumes keep it at home gets v1alpha1.LabelKeptAtHome in the cache.
 func trimLocalPod(p *corev1.Pod) int {
 	podLabels := p.Labels
+	if hasVolumeAtHome(p) {
+		podLabels = labels.Merge(podLabels, labels.Set{v1alpha1.LabelKeptAtHome: "true"})
+	}
+
 	digests := p.Annotations[referencesKey]
 	for _, r := range translate.ListReferences(&p.Spec) {
 		kind := residency.ConfigMap
@@ -41,6 +46,16 @@ func trimLocalPod(p *corev1.Pod) int {
 		size += len(key) + len(value)
 	}
 	return size + len(digests)
+}
+
+// hasVolumeAtHome reports whether the volumes of a pod on a real node keep it at home. The webhook's label is not enough,
+// because a pod can be older than its policy. A PVC that is mounted here has its data here. An ephemeral volume depends on
+// its StorageClass, which only the webhook knows, so it counts unless the webhook has steered the pod.
+func hasVolumeAtHome(p *corev1.Pod) bool {
+	steered := p.Annotations[v1alpha1.AnnotationPolicy] != "" || p.Annotations[v1alpha1.AnnotationPlacement] != ""
+	return slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool {
+		return v.PersistentVolumeClaim != nil || (v.Ephemeral != nil && !steered)
+	})
 }
 
 // openPodIPs returns the addresses of this node's pods that the peer may reach because of borrow.openPods.
