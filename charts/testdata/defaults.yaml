@@ -1050,11 +1050,11 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.5.0
 rules:
-  # Read the private keys of the gateways.
+  # Read the private keys of the gateways. A watch would outlast the token of a former gateway. Agents up to 0.4 need list.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [spillway-gateway-keys]
-    verbs: [get, list, watch]
+    verbs: [get, list]
 ---
 # Source: templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

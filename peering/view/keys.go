@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,18 +9,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/cache"
 
-	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -29,31 +27,90 @@ const (
 	// allows.
 	gatewayTokenSeconds = 3600
 	gatewayTokenTimeout = 10 * time.Second
+
+	// keyPollInterval matters only for changes of the keys that no Peering announces.
+	keyPollInterval  = 5 * time.Minute
+	keyReadTimeout   = 10 * time.Second
+	minKeyRetryDelay = 250 * time.Millisecond
+	maxKeyRetryDelay = 30 * time.Second
 )
 
-// slotKeys watches the Secret with the slots' private keys while this node is a gateway.
+// slotKeys polls the Secret with the slots' private keys while this node is a gateway. Gateways may not watch it: a watch
+// outlasts its token, so a former gateway could receive the keys of every later rotation.
 type slotKeys struct {
 	onDemand
 	reader  *keyReader
 	changed func()
-	secrets atomic.Pointer[informer.Cache[*corev1.Secret]] // nil while not watching
+	log     *zap.Logger
+	stale   chan struct{}                 // signals that the Secret has probably changed
+	secret  atomic.Pointer[corev1.Secret] // nil until it has been read
 }
 
 func newSlotKeys(cfg Config) *slotKeys {
-	return &slotKeys{reader: newKeyReader(cfg), changed: cfg.Changed, onDemand: newOnDemand()}
+	return &slotKeys{
+		onDemand: newOnDemand(), reader: &keyReader{cfg: cfg}, changed: cfg.Changed,
+		log: cmp.Or(cfg.Log, zap.NewNop()), stale: make(chan struct{}, 1),
+	}
 }
 
-// run watches the Secret while needed returns true, until ctx is done.
+// run polls the Secret while needed returns true, until ctx is done.
 func (k *slotKeys) run(ctx context.Context, needed func() bool) {
 	k.onDemand.run(ctx, needed, func(ctx context.Context) {
-		secrets := informer.New(informer.Options[*corev1.Secret]{
-			Name: "gateway keys", ListWatch: k.reader, Trim: trimSecret, Changed: func(_, _ *corev1.Secret) { k.changed() },
-		})
-		k.secrets.Store(secrets)
-		secrets.Run(ctx)
-		k.secrets.Store(nil)
+		k.poll(ctx)
+		k.secret.Store(nil)
 		k.reader.resetToken()
 	})
+}
+
+// poll reads the Secret until ctx is done. After an error, the last keys stay in use.
+func (k *slotKeys) poll(ctx context.Context) {
+	retry := minKeyRetryDelay
+	for ctx.Err() == nil {
+		delay := keyPollInterval
+		if err := k.refresh(ctx); err != nil {
+			if retry == maxKeyRetryDelay { // a new gateway is refused until the controller has listed it
+				k.log.Warn("cannot read the gateway keys", zap.Error(err))
+			}
+			delay = retry
+			retry = min(2*retry, maxKeyRetryDelay)
+		} else {
+			retry = minKeyRetryDelay
+		}
+
+		select {
+		case <-ctx.Done():
+		case <-k.stale:
+		case <-time.After(delay):
+		}
+	}
+}
+
+func (k *slotKeys) refresh(ctx context.Context) error {
+	secret, err := k.reader.read(ctx)
+	if err != nil {
+		return err
+	}
+
+	trimSecret(secret)
+	previous := k.secret.Swap(secret)
+	if !sameContent(previous, secret) {
+		k.changed()
+	}
+	return nil
+}
+
+// onPeeringChange has the Secret read at once when the controller announces other public keys.
+func (k *slotKeys) onPeeringChange(before, after *v1alpha1.Peering) {
+	if !slices.Equal(announcedKeys(before), announcedKeys(after)) {
+		loop.Trigger(k.stale)
+	}
+}
+
+func announcedKeys(p *v1alpha1.Peering) []string {
+	if p == nil || p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
+		return nil
+	}
+	return network.PublicKeys(p.Status.Tunnel.Local.Gateways)
 }
 
 // needsKeys reports whether this node is a gateway, a tunnel exists, and the keys are in the Secret that only gateways
@@ -69,50 +126,28 @@ func (v *View) keySecrets() network.Secrets {
 	if s, ok := v.secrets.Get(v1alpha1.SystemNamespace, v1alpha1.TunnelSecret); ok {
 		out[v1alpha1.TunnelSecret] = s.Data
 	}
-	if secrets := v.keys.secrets.Load(); secrets != nil {
-		if s, ok := secrets.Get(v1alpha1.SystemNamespace, v1alpha1.GatewaySecret); ok {
-			out[v1alpha1.GatewaySecret] = s.Data
-		}
+	if s := v.keys.secret.Load(); s != nil {
+		out[v1alpha1.GatewaySecret] = s.Data
 	}
 	return out
 }
 
-// keyReader lists and watches the Secret with a token of the gateway ServiceAccount. The API server issues such tokens
+// keyReader reads the Secret with a token of the gateway ServiceAccount. The API server issues such tokens
 // only to agents on gateways. If it refuses, keyReader falls back to the agent's own credentials, which may suffice for
 // an agent with a kubeconfig.
 type keyReader struct {
-	cache.ListerWatcher // with the agent's own credentials
-	cfg                 Config
+	cfg Config
 
 	mu      sync.Mutex
 	gateway kubernetes.Interface // guarded by mu; nil if a new token is needed
 	renewAt time.Time            // guarded by mu
 }
 
-var _ cache.ListerWatcherWithContext = (*keyReader)(nil) // the Reflector prefers this interface
-
-func newKeyReader(cfg Config) *keyReader {
-	return &keyReader{ListerWatcher: keysListWatch(cfg.Client), cfg: cfg}
-}
-
-func keysListWatch(client kubernetes.Interface) cache.ListerWatcher {
-	return informer.ListWatch(client, client.CoreV1().Secrets(v1alpha1.SystemNamespace), func(o *metav1.ListOptions) {
-		o.FieldSelector = fields.OneTermEqualSelector("metadata.name", v1alpha1.GatewaySecret).String()
-	})
-}
-
-// ListWithContext implements [cache.ListerWithContext].
-func (r *keyReader) ListWithContext(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-	return withCredentials(ctx, r, func(client kubernetes.Interface) (runtime.Object, error) {
-		return cache.ToListerWatcherWithContext(keysListWatch(client)).ListWithContext(ctx, o)
-	})
-}
-
-// WatchWithContext implements [cache.WatcherWithContext]. A watch times out after a few minutes, and the next one gets
-// a valid token.
-func (r *keyReader) WatchWithContext(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-	return withCredentials(ctx, r, func(client kubernetes.Interface) (watch.Interface, error) {
-		return cache.ToListerWatcherWithContext(keysListWatch(client)).WatchWithContext(ctx, o)
+func (r *keyReader) read(ctx context.Context) (*corev1.Secret, error) {
+	return withCredentials(ctx, r, func(client kubernetes.Interface) (*corev1.Secret, error) {
+		ctx, cancel := context.WithTimeout(ctx, keyReadTimeout)
+		defer cancel()
+		return client.CoreV1().Secrets(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.GatewaySecret, metav1.GetOptions{})
 	})
 }
 

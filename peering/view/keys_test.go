@@ -2,6 +2,7 @@ package view
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -9,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
@@ -38,10 +37,9 @@ func (a *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		a.tokens++
 		expiry := time.Now().Add(a.tokenTTL).UTC().Format(time.RFC3339)
 		_, _ = w.Write([]byte(`{"kind":"TokenRequest","apiVersion":"authentication.k8s.io/v1","status":{"token":"gateway","expirationTimestamp":"` + expiry + `"}}`))
-	case strings.HasSuffix(r.URL.Path, "/namespaces/spillway-system/secrets") && strings.Contains(a.readers, user) &&
-		r.URL.Query().Get("fieldSelector") == "metadata.name="+v1alpha1.GatewaySecret:
+	case strings.HasSuffix(r.URL.Path, "/namespaces/spillway-system/secrets/"+v1alpha1.GatewaySecret) && strings.Contains(a.readers, user):
 		a.readBy = append(a.readBy, user)
-		_, _ = w.Write([]byte(`{"kind":"SecretList","apiVersion":"v1","items":[{"metadata":{"name":"spillway-gateway-keys"}}]}`))
+		_, _ = fmt.Fprintf(w, `{"kind":"Secret","apiVersion":"v1","data":{"slot-0":"%04d"}}`, len(a.readBy)) // a new key each time
 	default:
 		w.WriteHeader(http.StatusForbidden)
 		_, _ = w.Write([]byte(`{"kind":"Status","apiVersion":"v1","status":"Failure","reason":"Forbidden","code":403,"message":"` +
@@ -72,14 +70,14 @@ func TestKeyReader(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			reader := newKeyReader(Config{REST: config, Client: client})
+			reader := &keyReader{cfg: Config{REST: config, Client: client}}
 			for range 2 {
-				list, err := reader.ListWithContext(t.Context(), metav1.ListOptions{})
+				secret, err := reader.read(t.Context())
 				if (err == nil) != (row.read != "") {
 					t.Fatalf("reading the keys: %v", err)
 				}
-				if err == nil && len(list.(*corev1.SecretList).Items) != 1 {
-					t.Errorf("read %v", list)
+				if err == nil && len(secret.Data) != 1 {
+					t.Errorf("read %v", secret)
 				}
 				if row.api.tokenTTL == time.Second { // simulate that the token is about to expire
 					reader.renewAt = time.Now()
@@ -93,8 +91,8 @@ func TestKeyReader(t *testing.T) {
 	}
 }
 
-// TestSlotKeys checks that the Secret is watched while the node is a gateway, and that the keys and the token are
-// discarded afterwards.
+// TestSlotKeys checks that the Secret is read while the node is a gateway, and again when other keys are announced,
+// and that the keys and the token are discarded afterwards.
 func TestSlotKeys(t *testing.T) {
 	api := &fakeAPIServer{gateway: true, readers: "gateway", tokenTTL: time.Hour}
 	server := httptest.NewServer(api)
@@ -128,20 +126,32 @@ func TestSlotKeys(t *testing.T) {
 		})
 	}()
 
-	for range 2 {
-		setNeeded(true)
+	awaitKey := func() string {
 		select {
 		case <-changed:
 		case <-time.After(30 * time.Second):
 			t.Fatal("timed out waiting for the keys")
 		}
+		return string(keys.secret.Load().Data["slot-0"])
+	}
+	announcing := func(key string) *v1alpha1.Peering {
+		local := &v1alpha1.ClusterNetwork{Gateways: []v1alpha1.GatewaySlot{{PublicKey: key}}}
+		p := &v1alpha1.Peering{Status: v1alpha1.PeeringStatus{Tunnel: &v1alpha1.TunnelStatus{Local: local}}}
+		trimPeering(p)
+		return p
+	}
 
-		if _, ok := keys.secrets.Load().Get("", v1alpha1.GatewaySecret); !ok {
-			t.Error("the keys are missing from the cache")
+	for range 2 {
+		setNeeded(true)
+		first := awaitKey()
+
+		keys.onPeeringChange(announcing("old"), announcing("new"))
+		if awaitKey() == first {
+			t.Error("the rotated key was not read")
 		}
 
 		setNeeded(false)
-		for deadline := time.After(30 * time.Second); keys.secrets.Load() != nil; {
+		for deadline := time.After(30 * time.Second); keys.secret.Load() != nil; {
 			select {
 			case <-deadline:
 				t.Fatal("a former gateway still has the keys")

@@ -88,6 +88,7 @@ func New(cfg Config) (*View, error) {
 				return
 			}
 
+			keys.onPeeringChange(before, after)
 			if after != nil && ((after.Spec.Borrow != nil && hasTunnel(after)) || hasOpenShortcuts(after)) {
 				v.slicesOnce.Do(func() {
 					v.slicesStarted.Store(true)

@@ -463,11 +463,11 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
 rules:
-  # Read the private keys of the gateways.
+  # Read the private keys of the gateways. A watch would outlast the token of a former gateway. Agents up to 0.4 need list.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [spillway-gateway-keys]
-    verbs: [get, list, watch]
+    verbs: [get, list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
