@@ -25,6 +25,7 @@ func (c *checker) checkServices() {
 	}
 
 	c.checkReferences()
+	c.warnAboutExports()
 	for _, s := range slices.Concat(c.openServices(), c.services()) {
 		export := Get[mcs.ServiceExport](c.Home.Objects, s.Namespace, s.Name)
 		if export != nil && export.Annotations[v1alpha1.AnnotationExportTo] != "" && !slices.Contains(strings.FieldsFunc(
@@ -42,6 +43,15 @@ func (c *checker) checkServices() {
 			c.refuse(CausePeering, "", "Run spillway peer again, with --services '*'.",
 				"spec.services of the Peerings would exceed %d namespaces", v1alpha1.MaxExchangedNamespaces)
 		}
+	}
+}
+
+// warnAboutExports names the other namespaces whose Services the handover exports. Only twins have reached them so far.
+func (c *checker) warnAboutExports() {
+	others := slices.DeleteFunc(c.exchanged(), func(name string) bool { return name == c.Namespace })
+	if len(others) > 0 {
+		c.warn("every pod of the cloud, and not only twins, will reach the Services of these other namespaces until unpeer: %s",
+			strings.Join(others, ", "))
 	}
 }
 

@@ -105,6 +105,14 @@ func TestCheck(t *testing.T) {
 	}
 }
 
+func TestCheck_NamesExportedNamespaces(t *testing.T) {
+	const want = "until unpeer: billing, legacy"
+	got := Check(newWorld(t, 1).facts(shop), Options{}).Warnings
+	if !slices.ContainsFunc(got, func(warning string) bool { return strings.HasSuffix(warning, want) }) {
+		t.Errorf("got %q, want a warning that ends in %q", got, want)
+	}
+}
+
 func TestCopies(t *testing.T) {
 	w := newWorld(t, 1)
 	helm := map[string]string{"meta.helm.sh/release-name": "shop"}
