@@ -60,7 +60,7 @@ func (p *peerRun) planPools(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	findings = append(findings, p.checkRestPool()...)
+	findings = slices.Concat(findings, p.checkRestPool(), p.reportGateways())
 	for _, finding := range findings {
 		p.steps.DeferNote("%s", finding)
 	}

@@ -66,7 +66,7 @@ func (p *poolPlan) adoptOrdinary(given []poolOptions) (options []poolOptions) {
 		hasCapacity := g.Nodes > 0 || g.Grows != nil
 		sharedAndGrows := g.Grows != nil && p.sharedIndex(g.Name) >= 0
 		offers := (isNew && hasCapacity) || sharedAndGrows
-		if offers && g.IsOrdinary(p.homeArchs) && !slices.Contains(names, g.Name) {
+		if offers && g.IsOrdinary(p.homeArchs) && !p.withholds(g) && !slices.Contains(names, g.Name) {
 			names = append(names, g.Name)
 		}
 	}
