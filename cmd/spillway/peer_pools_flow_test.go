@@ -199,7 +199,7 @@ func TestPeer_UpTo(t *testing.T) {
 		share := p.Peering(t, "cloud", "home").Spec.Share
 		spot := share.Pools[0].Grows
 		if want := []string{"spot", "on-demand", "system"}; !slices.Equal(shared, want) || !slices.Equal(borrowed, want) ||
-			share.Resources.Cpu().Value() != cpu || spot.UpTo.Cpu().Value() != cpu || spot.NodeSize.Cpu().Value() != min(cpu, 7) {
+			share.Resources.Cpu().Value() != cpu || spot.UpTo.Cpu().Value() != cpu || spot.NodeSize.Cpu().Value() != min(cpu, 57) {
 			t.Errorf("with %d CPUs: pools %v and %v, limit %v, spot %+v", cpu, shared, borrowed, share.Resources, spot)
 		}
 	}

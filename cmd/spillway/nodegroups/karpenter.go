@@ -71,7 +71,8 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 
 	nodes := inv.NodesOf(g.NodeSelector)
 	machine, sizeKnown := p.machineSize(nodes)
-	size := afterOverhead(machine, inv.daemonRequests(p.sampleNode(g.NodeSelector, nodes)))
+	daemons := inv.daemonRequests(p.sampleNode(g.NodeSelector, nodes))
+	size := afterOverhead(machine, daemons)
 	g.Nodes = len(nodes)
 	g.accelerated = hasExtended(size)
 	if p.Spec.Replicas != nil {
@@ -83,7 +84,12 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 		return g, true
 	}
 
-	g.Grows = &v1alpha1.PoolGrowth{UpTo: upTo, NodeSize: Clamp(size, upTo)}
+	largest := afterOverhead(p.largestMachine(machine), daemons)
+	if !limited && upTo.Cpu().Cmp(*largest.Cpu()) < 0 {
+		upTo = largest
+	}
+
+	g.Grows = &v1alpha1.PoolGrowth{UpTo: upTo, NodeSize: Clamp(largest, upTo)}
 	if !limited {
 		g.Guessed = append(g.Guessed, "upTo")
 	}
@@ -153,12 +159,12 @@ func (p *nodePool) sampleNode(selector map[string]string, nodes []corev1.Node) *
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: corev1.NodeSpec{Taints: p.Spec.Template.Spec.Taints}}
 }
 
-// machineSize estimates the largest new node from the requirements, or else from the NodePool's nodes. known is false if
-// a part of it is guessed.
+// machineSize estimates a new node from the requirements, or else from the NodePool's nodes. known is false if a part
+// of it is guessed, or if there may be larger machines.
 func (p *nodePool) machineSize(nodes []corev1.Node) (size corev1.ResourceList, known bool) {
 	size = largestNode(nodes)
-	known = true
-	if n := p.upperBound("/instance-cpu", "/sku-cpu"); n > 0 {
+	if n := p.maxCPUs(); n > 0 {
+		known = true
 		if perCPU := size.Memory().Value() / max(size.Cpu().Value(), 1); perCPU > 0 {
 			size[corev1.ResourceMemory] = *resource.NewQuantity(n*perCPU, resource.BinarySI)
 		}

@@ -71,6 +71,10 @@ func spotLabels() map[string]string {
 // Groups returns the groups among the nodes that selector matches, in the order in which a consumer with the
 // architectures homeArchs should use them: those for ordinary pods first, and spot before on-demand.
 func (inv Inventory) Groups(selector map[string]string, homeArchs []string) []Group {
+	if inv.isAutopilot() {
+		return []Group{inv.autopilotGroup(selector)}
+	}
+
 	var groups []Group
 	rest := inv.NodesOf(selector)
 	for _, pool := range inv.nodePools {
