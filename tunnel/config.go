@@ -166,7 +166,7 @@ func (l Link) String() string {
 			vxlanPort, l.Local, l.MTU)
 	}
 	if l.Dummy {
-		return fmt.Sprintf("ip link add %s type dummy mtu %d", l.Name, l.MTU)
+		return fmt.Sprintf("ip link add %s type bridge mtu %d", l.Name, l.MTU)
 	}
 	return fmt.Sprintf("ip link add %s type wireguard mtu %d", l.Name, l.MTU)
 }

@@ -21,13 +21,14 @@ func (p *planner) planDNSLink() {
 	}
 }
 
-// addDummy creates a dummy link, or an empty bridge if the kernel has no dummy driver. A bridge holds addresses just as
-// well, and nodes that run pods support bridges.
+// addDummy creates an empty bridge, or a dummy link if the kernel has no bridge driver. Cilium counts the addresses of
+// every dummy link as the host, which no ipBlock matches, so twins under an egress policy would have no DNS. It ignores
+// other links with linkPrefix (pkg/datapath/tables, shouldUseDeviceForNodeAddress).
 func addDummy(l Link) error {
 	attrs := netlink.LinkAttrs{Name: l.Name, MTU: l.MTU}
-	err := netlink.LinkAdd(&netlink.Dummy{LinkAttrs: attrs})
+	err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs})
 	if errors.Is(err, syscall.EOPNOTSUPP) {
-		return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs})
+		return netlink.LinkAdd(&netlink.Dummy{LinkAttrs: attrs})
 	}
 	return err
 }

@@ -21,7 +21,7 @@ func TestPlan_DNSLink(t *testing.T) {
 	}
 
 	for _, want := range []string{
-		"ip link add cni-spill-dns type dummy mtu 1500",
+		"ip link add cni-spill-dns type bridge mtu 1500",
 		"ip address add 169.254.83.53/32 dev cni-spill-dns", "ip address add fd53::53/128 dev cni-spill-dns",
 	} {
 		if !slices.Contains(lines, want) {
