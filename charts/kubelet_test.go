@@ -75,3 +75,10 @@ func parseValues(t *testing.T, text string) map[string]any {
 	}
 	return values
 }
+
+func TestKubeletInternalIP(t *testing.T) {
+	texts := renderInCluster(t, parseValues(t, "{controller: {kubelet: {internalIP: true}}}"))
+	if !strings.Contains(texts["spillway/templates/controller.yaml"], "- --kubelet-internal-ip\n") {
+		t.Error("the controller lacks --kubelet-internal-ip")
+	}
+}

@@ -79,6 +79,7 @@ func (s nodeState) sameStatus(o nodeState) bool {
 type nodeController struct {
 	guard        *guardReconciler // set before run; nil if guards are disabled
 	resourcePath string           // replaces /metrics/resource if not empty; set before run
+	internalIP   bool             // see Config.InternalIP; set before run
 	name         string
 	client       kubernetes.Interface
 

@@ -25,7 +25,7 @@ type clusterInfo struct {
 	version string
 	// addressType is the type of the kubelet API's address. Only API servers and metrics-server use a Hostname, whereas
 	// DNS, CNI plugins and the Prometheus operator assume that an InternalIP is a real machine. OpenShift's API servers
-	// accept only an InternalIP.
+	// accept only an InternalIP, and so do some installations of metrics-server.
 	addressType corev1.NodeAddressType
 }
 
@@ -38,7 +38,8 @@ func (n *nodeController) discoverCluster(ctx context.Context) error {
 	}
 
 	info := clusterInfo{version: version.GitVersion, addressType: corev1.NodeHostName}
-	if _, err := api.ServerResourcesForGroupVersionWithContext(ctx, openShiftAPI); err == nil {
+	_, err = api.ServerResourcesForGroupVersionWithContext(ctx, openShiftAPI)
+	if err == nil || n.internalIP {
 		info.addressType = corev1.NodeInternalIP
 	} else if !apierrors.IsNotFound(err) {
 		return fmt.Errorf("discover OpenShift API: %w", err)

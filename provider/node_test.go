@@ -146,6 +146,19 @@ func TestNode_AddressOnOpenShift(t *testing.T) {
 	}
 }
 
+func TestNode_InternalIPOnRequest(t *testing.T) {
+	n := newNodeController("spillway-cloud", informertest.NewClientset(), ownNodeState(peerWithOffer()), func() {})
+	n.internalIP = true
+	n.setEndpoint(netip.MustParseAddrPort("192.0.2.7:10351"))
+	if err := n.discoverCluster(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := n.desiredNode().Status.Addresses; len(got) != 1 || got[0].Type != corev1.NodeInternalIP {
+		t.Errorf("addresses %v, want one InternalIP", got)
+	}
+}
+
 func TestNode_StorageLimit(t *testing.T) {
 	peer := peerWithOffer()
 	peer.StorageLimit = "5Gi"

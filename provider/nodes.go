@@ -38,6 +38,8 @@ type Config struct {
 	// Kubelet serves the kubelet APIs of the nodes, and its address becomes theirs. If it is nil, the nodes have no
 	// kubelet API and no IP address.
 	Kubelet *kubelet.Server
+	// InternalIP publishes the address of Kubelet as an InternalIP instead of a Hostname.
+	InternalIP bool
 	// Changed is called with the name of a peer whose State may have changed. It must not block.
 	Changed func(peer string)
 	// WatchPods observes the pods on the nodes; see reflector.HomeConfig. May be nil.

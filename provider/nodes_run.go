@@ -75,6 +75,7 @@ func (n *Nodes) newVirtualNode(peer Peer, pool nodepool.Node) *virtualNode {
 	if n.cfg.Kubelet != nil {
 		node.api = newNodeAPI(pool.Name, name)
 		controller.resourcePath = n.cfg.Kubelet.ResourcePath(pool.Name)
+		controller.internalIP = n.cfg.InternalIP
 	}
 	return node
 }

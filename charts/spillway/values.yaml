@@ -136,6 +136,9 @@ controller:
     port: 0
     # Last kubelet API port that the NetworkPolicy allows.
     lastPort: 20349
+    # Publish the address of virtual nodes as an InternalIP instead of a Hostname, as on OpenShift. Set it if
+    # --kubelet-preferred-address-types of metrics-server or the API server lacks Hostname.
+    internalIP: false
     # Let the controller approve its own CertificateSigningRequests for the serving certificate. If false, another
     # approver must approve them, including each renewal.
     approve: true

@@ -35,6 +35,7 @@ type kubeletOptions struct {
 	port              uint16
 	certFile, keyFile string
 	approve           bool
+	internalIP        bool
 	signer            string
 	sharedPort        uint16 // one port for all virtual nodes; if 0, each gets its own, starting at port
 }
@@ -42,6 +43,8 @@ type kubeletOptions struct {
 func (o *kubeletOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.address, "kubelet-address", "",
 		"IP address of this host or pod on which to serve the kubelet APIs of virtual nodes, for example $(POD_IP); the API server and metrics scrapers must be able to reach it, and pods on virtual nodes report it as their hostIP unless the cluster uses Cilium (default: no kubelet API, so no logs, exec or metrics)")
+	f.BoolVar(&o.internalIP, "kubelet-internal-ip", false,
+		"publish kubelet-address as the InternalIP of virtual nodes, for a metrics-server or API server that accepts no Hostname (default: only on OpenShift, because other programs take an InternalIP for a real machine)")
 	f.Uint16Var(&o.port, "kubelet-port", defaultKubeletPort,
 		"first port on kubelet-address; each virtual node gets the next free port and keeps it")
 	f.StringVar(&o.certFile, "kubelet-cert-file", "",

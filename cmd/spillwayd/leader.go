@@ -38,7 +38,7 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 	var peerings *peering.Controller
 	nodes := provider.NewNodes(provider.Config{
 		Client: cfg.Client, ClusterID: cfg.ClusterID, Rules: policyRules{cfg.Policies}, Log: cfg.Log,
-		VolumeNamespace: v1alpha1.SystemNamespace, PodName: os.Getenv("POD_NAME"), Kubelet: kubelets.newServer(),
+		VolumeNamespace: v1alpha1.SystemNamespace, PodName: os.Getenv("POD_NAME"), Kubelet: kubelets.newServer(), InternalIP: o.kubelet.internalIP,
 		Changed: func(peer string) { peerings.Wake(peer) }, WatchPods: costs.WatchPods, Events: recorder,
 	})
 	cfg.Nodes = virtualNodes{nodes, costs}

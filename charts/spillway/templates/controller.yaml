@@ -99,6 +99,9 @@ spec:
             - --kubelet-address=$(POD_IP)
             - --kubelet-port={{ $kubeletPort }}
             - --kubelet-approve={{ $c.kubelet.approve }}
+            {{- if $c.kubelet.internalIP }}
+            - --kubelet-internal-ip
+            {{- end }}
             {{- with $c.kubelet.signer }}
             {{- if ne . "kubernetes.io/kubelet-serving" }}
             - --kubelet-signer={{ . }}
