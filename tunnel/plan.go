@@ -27,7 +27,7 @@ const (
 
 	// The rules come after those with which cloud CNI plugins route to pods (512), and before those that route from
 	// pods to the outside (1024 and above). The tunnel's tables hold only routes for traffic with peers.
-	// On AWS, the rules for pods with their own security groups come earlier, so those pods may miss the tunnel.
+	// On AWS, the rules for pods with their own security groups come earlier in strict mode, so those pods miss the tunnel.
 	priorityInbound = 960 // + slot
 	prioritySlot    = 970 // + slot
 	priorityMain    = 980
