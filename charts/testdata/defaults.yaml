@@ -2647,6 +2647,56 @@ spec:
       messageExpression: "'pods of a tenant must terminate within ' + variables.grace + ' seconds (terminationGracePeriodSeconds)'"
 ---
 # Source: templates/admission.yaml
+# Network plugins take a pod's IP pool, address and further networks from its annotations, and record their results there.
+# A tenant must neither choose the former nor change the latter.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.5.0
+  name: spillway-tenant-cni
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {spillway.dev/terms: enforced}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [pods]
+  matchConditions:
+    - name: judged
+      expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
+  variables:
+    - name: before
+      expression: "request.operation == 'CREATE' ? {} : oldObject.metadata.?annotations.orValue({})"
+    - name: after
+      expression: object.metadata.?annotations.orValue({})
+    - name: changed
+      expression: >-
+        variables.after.filter(k, !(k in variables.before) || variables.before[k] != variables.after[k]) +
+        variables.before.filter(k, !(k in variables.after))
+    # The keys are those of reflector/translate/cni.go. Under Multus, Istio's plugin is a network without an interface.
+    - name: refused
+      expression: >-
+        variables.changed.filter(k,
+        k.matches('^io[.]cilium[./]|(^|[.])(projectcalico[.]org|cilium[.]io|antrea[.]io|ovn[.]org|ovn[.]kubernetes[.]io|cni[.]cncf[.]io|multus-cni[.]io|spidernet[.]io|vpc[.]amazonaws[.]com)/') &&
+        !k.startsWith('ingress.cilium.io/') &&
+        !(request.operation == 'CREATE' && k == 'k8s.v1.cni.cncf.io/networks' && variables.after[k] in ['istio-cni', 'default/istio-cni']))
+  validations:
+    - expression: namespaceObject.metadata.?annotations[?'spillway.dev/cni-annotations'].orValue('') != 'Refused' || size(variables.refused) == 0
+      message: a tenant must not add, change or remove a pod's annotations for network plugins (share.cniAnnotations)
+      messageExpression: >-
+        'a tenant must not add, change or remove the annotation ' + string(variables.refused[0]) + ' of a network plugin (share.cniAnnotations)'
+---
+# Source: templates/admission.yaml
 # Once a pod has held a cordoned node for share.holdDrainsSeconds, the provider labels it and removes the annotations that
 # protect it from autoscalers. The tenant must not undo that.
 apiVersion: admissionregistration.k8s.io/v1
@@ -3104,6 +3154,23 @@ metadata:
   name: spillway-tenant-pods
 spec:
   policyName: spillway-tenant-pods
+  validationActions: [Deny]
+---
+# Source: templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.5.0
+  name: spillway-tenant-cni
+spec:
+  policyName: spillway-tenant-cni
   validationActions: [Deny]
 ---
 # Source: templates/admission.yaml

@@ -289,6 +289,9 @@ func (c *checker) checkTemplate(w Workload, o Object) {
 	if manifest == nil && slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return fit.NeedsNode(&v) }) {
 		c.refuse(CauseTemplate, w.String(), remedy, "%s mounts storage of home's nodes, such as a hostPath", w)
 	}
+	if keys := translate.CNIAnnotations(TemplateOf(o).Annotations); manifest == nil && len(keys) > 0 {
+		c.refuse(CauseTemplate, w.String(), remedy, "%s has settings of home's network plugin: %s", w, strings.Join(keys, ", "))
+	}
 
 	var mirrors []v1alpha1.ImageMirror
 	if manifest == nil {

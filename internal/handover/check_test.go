@@ -48,6 +48,9 @@ func TestCheck(t *testing.T) {
 		}), want: "pull m/web"},
 		"running Migration": {arrange: add(Home, &v1alpha1.Migration{ObjectMeta: named(shop, "m")}), want: "the Migration m is running"},
 		"rollout":           {arrange: web(func(d *appsv1.Deployment) { d.Status.UpdatedReplicas = 1 }), want: "deployment/web is in a rollout"},
+		"IP pool": {arrange: web(func(d *appsv1.Deployment) {
+			set(&d.Spec.Template.Annotations, "cni.projectcalico.org/ipv4pools", `["home"]`)
+		}), want: "network plugin: cni.projectcalico.org/ipv4pools"},
 		"operator": {arrange: web(func(d *appsv1.Deployment) {
 			d.OwnerReferences = []metav1.OwnerReference{{Kind: "Shop", Controller: new(true)}}
 		}), want: "controlled by Shop"},

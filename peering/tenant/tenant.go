@@ -58,6 +58,7 @@ type Tenant struct {
 	priority      v1alpha1.TenantPriority
 	protection    v1alpha1.DisruptionProtection
 
+	cniAnnotations   v1alpha1.CNIAnnotations
 	ingressNames     v1alpha1.ExternalNames
 	ingressEndpoints v1alpha1.IngressEndpoints
 	tokenRenewal     v1alpha1.TokenRenewal

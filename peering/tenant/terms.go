@@ -19,6 +19,7 @@ type podAdmissionParams struct {
 	enforced                    bool
 	class, nodes, taints, grace string // in annotation format; empty omits the annotation
 	volumes, pools, audiences   string
+	cniAnnotations              string
 }
 
 // podTerms returns the terms that the consumer must apply to its twins. The PriorityClass and node selector are those of
@@ -30,6 +31,7 @@ func (t Tenant) podTerms() *v1alpha1.PodTerms {
 		MaxGracePeriodSeconds: t.share.MaxGracePeriodSeconds, TolerableTaints: t.share.TolerableTaints, Enforced: t.enforced,
 		PodSecurity: cmp.Or(t.share.PodSecurity, v1alpha1.PodSecurityBaseline), HomeReadiness: true, Volumes: t.volumes,
 		IngressExternalNames: t.ingressNames, DisruptionProtection: t.protection, BudgetPools: t.budgetPools(), Priority: t.priority,
+		CNIAnnotations: t.cniAnnotations,
 	}
 }
 
@@ -45,6 +47,9 @@ func (t Tenant) podAdmissionParams() podAdmissionParams {
 	}
 	if t.volumes == v1alpha1.TenantVolumesPortable {
 		params.volumes = string(t.volumes)
+	}
+	if t.cniAnnotations == v1alpha1.CNIAnnotationsRefused {
+		params.cniAnnotations = string(t.cniAnnotations)
 	}
 	if limit := t.share.MaxGracePeriodSeconds; limit != nil {
 		params.grace = strconv.FormatInt(*limit, 10)
@@ -64,7 +69,7 @@ func (params podAdmissionParams) addTo(labels, annotations map[string]string) {
 		v1alpha1.AnnotationPriorityClass: params.class, v1alpha1.AnnotationNodeSelector: params.nodes,
 		v1alpha1.AnnotationTolerableTaints: params.taints, v1alpha1.AnnotationMaxGrace: params.grace,
 		v1alpha1.AnnotationVolumes: params.volumes, v1alpha1.AnnotationPools: params.pools,
-		v1alpha1.AnnotationAudiences: params.audiences,
+		v1alpha1.AnnotationAudiences: params.audiences, v1alpha1.AnnotationCNIAnnotations: params.cniAnnotations,
 	} {
 		if value != "" {
 			annotations[key] = value
@@ -148,6 +153,8 @@ func (t *Tenants) resolveTerms(ctx context.Context, want *Tenant, state *termsSt
 	want.volumes = effectiveSetting(want.share.Volumes, previous, before.Volumes, v1alpha1.TenantVolumesPortable, v1alpha1.TenantVolumesAny)
 	want.ingressNames = effectiveSetting(want.share.IngressExternalNames, previous, before.IngressExternalNames,
 		v1alpha1.ExternalNamesRefused, v1alpha1.ExternalNamesAllowed)
+	want.cniAnnotations = effectiveSetting(want.share.CNIAnnotations, previous, before.CNIAnnotations,
+		v1alpha1.CNIAnnotationsRefused, v1alpha1.CNIAnnotationsAllowed)
 
 	var endpoints v1alpha1.IngressEndpoints
 	if previous != nil {

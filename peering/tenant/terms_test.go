@@ -239,6 +239,7 @@ func TestTenants_PublishesTerms(t *testing.T) {
 		MaxGracePeriodSeconds: share.MaxGracePeriodSeconds, PodSecurity: v1alpha1.PodSecurityBaseline,
 		Volumes:              v1alpha1.TenantVolumesPortable,
 		IngressExternalNames: v1alpha1.ExternalNamesRefused,
+		CNIAnnotations:       v1alpha1.CNIAnnotationsRefused,
 		DisruptionProtection: v1alpha1.DisruptionProtectionGrowingPools,
 		HomeReadiness:        true, Enforced: true}, first.Terms); diff != "" {
 		t.Errorf("terms (-want +got):\n%s", diff)

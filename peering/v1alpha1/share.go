@@ -167,7 +167,7 @@ type Share struct {
 	// tolerableTaints lists the node taints that the tenant's pods may tolerate, as KEY (any value) or KEY=VALUE. Pods
 	// get such tolerations from the patch of an OffloadPolicy, or from this cluster's admission. Nodes with these
 	// taints do not count towards the offer. Defaults to none. The not-ready, unreachable and memory-pressure taints
-	// may always be tolerated.
+	// may always be tolerated, and so may kubernetes.io/arch=amd64.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=16
@@ -175,10 +175,17 @@ type Share struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(t, t.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?(=([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?)?$'))",message="tolerableTaints must have the form KEY or KEY=VALUE, without an effect, for example dedicated=tenants"
 	TolerableTaints []string `json:"tolerableTaints,omitempty"`
 
+	// cniAnnotations specifies whether the tenant may set the pod annotations of network plugins, such as Calico's IP pools
+	// or Multus' networks. Set Allowed if this cluster's admission adds them to new pods, or if a consumer with chart 0.4
+	// or older copies its own. Defaults to Refused, or to Allowed for a tenant from chart 0.4 or older.
+	// +optional
+	// +kubebuilder:validation:Enum=Refused;Allowed
+	CNIAnnotations CNIAnnotations `json:"cniAnnotations,omitempty"`
+
 	// enforceTerms specifies whether this cluster rejects tenant pods that violate priorityClassName, nodeSelector,
-	// maxGracePeriodSeconds, tolerableTaints or volumes. Consumers with the first build of chart 0.2 ignore these fields,
-	// so all their new pods would be rejected. Defaults to true. For a tenant from that build, defaults to false until
-	// its pods comply.
+	// maxGracePeriodSeconds, tolerableTaints, cniAnnotations or volumes. Consumers with the first build of chart 0.2
+	// ignore these fields, so all their new pods would be rejected. Defaults to true. For a tenant from that build,
+	// defaults to false until its pods comply.
 	// +optional
 	EnforceTerms *bool `json:"enforceTerms,omitempty"`
 
@@ -269,6 +276,15 @@ const (
 	IngressEndpointsAny        IngressEndpoints = "Any"
 )
 
+// CNIAnnotations specifies whether a tenant may set the pod annotations of network plugins.
+type CNIAnnotations string
+
+// Values of Share.CNIAnnotations.
+const (
+	CNIAnnotationsRefused CNIAnnotations = "Refused"
+	CNIAnnotationsAllowed CNIAnnotations = "Allowed"
+)
+
 // TokenRenewal specifies what can request a tenant's short-lived tokens.
 type TokenRenewal string
 
@@ -327,6 +343,10 @@ type PodTerms struct {
 	// ingressExternalNames is the effective value of share.ingressExternalNames. Empty means Allowed.
 	// +optional
 	IngressExternalNames ExternalNames `json:"ingressExternalNames,omitempty"`
+
+	// cniAnnotations is the effective value of share.cniAnnotations. Empty means Allowed.
+	// +optional
+	CNIAnnotations CNIAnnotations `json:"cniAnnotations,omitempty"`
 
 	// homeReadiness is true if the provider supports the readiness gate spillway.dev/ReadyAtHome. It sets that
 	// condition from a pod's spillway.dev/ready-at-home annotation.

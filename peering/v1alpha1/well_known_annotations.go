@@ -192,6 +192,9 @@ const (
 	// AnnotationVolumes is the effective share.volumes. If absent, any volume is allowed. Virtual nodes have it too.
 	AnnotationVolumes = "spillway.dev/volumes"
 
+	// AnnotationCNIAnnotations with the value CNIAnnotationsRefused forbids the pod annotations of network plugins.
+	AnnotationCNIAnnotations = "spillway.dev/cni-annotations"
+
 	// AnnotationEndpointRanges lists the CIDRs under which the provider sees the tenant's cluster, and
 	// share.endpointCIDRs. EndpointSlices may contain only these and public addresses. If it is absent, see
 	// AnnotationIngressEndpoints.
@@ -214,7 +217,7 @@ const (
 // Annotations of the namespace that holds a tenant's ServiceAccount, and of its RequestsConfigMap.
 const (
 	// AnnotationAudiences on the namespace is a space-separated list of the API server's audiences. The admission
-	// policy rejects token requests for any other.
+	// policy rejects token requests for any other. Tenant namespaces have it too: their pods get no token for these.
 	AnnotationAudiences = "spillway.dev/api-audiences"
 
 	// AnnotationTokenRenewal has the value TokenRenewalCredential. On the ConfigMap, the consumer reports that it

@@ -30,6 +30,7 @@ func Twin(local *corev1.Pod, env Env) *corev1.Pod {
 
 	twin.Annotations[v1alpha1.AnnotationImages] = imageHashes(&local.Spec)
 	skipInjectors(twin)
+	keepIstioNetwork(twin, local)
 	applyProtection(twin, local, env)
 	applyTerms(twin, env)
 	applyPool(twin, env.Pool)
@@ -98,7 +99,8 @@ func isReflectedAnnotation(key string) bool {
 		return false
 	}
 
-	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !isAutoscalerAnnotation(key) && !isToolAnnotation(key) && !isInjectionAnnotation(key)
+	forHome := isAutoscalerAnnotation(key) || isToolAnnotation(key) || isInjectionAnnotation(key) || isCNIAnnotation(key)
+	return !forHome && !strings.HasPrefix(key, v1alpha1.KeyPrefix)
 }
 
 // twinSpec returns a copy of local's spec, translated for the peer. See fields.md.

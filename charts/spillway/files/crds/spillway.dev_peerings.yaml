@@ -518,6 +518,15 @@ spec:
                 description: 'share makes this cluster a provider: the peer may run
                   pods in it, within these limits.'
                 properties:
+                  cniAnnotations:
+                    description: |-
+                      cniAnnotations specifies whether the tenant may set the pod annotations of network plugins, such as Calico's IP pools
+                      or Multus' networks. Set Allowed if this cluster's admission adds them to new pods, or if a consumer with chart 0.4
+                      or older copies its own. Defaults to Refused, or to Allowed for a tenant from chart 0.4 or older.
+                    enum:
+                    - Refused
+                    - Allowed
+                    type: string
                   disruptionProtection:
                     description: |-
                       disruptionProtection specifies where the tenant's pods are protected from autoscalers and drains like this cluster's
@@ -549,9 +558,9 @@ spec:
                   enforceTerms:
                     description: |-
                       enforceTerms specifies whether this cluster rejects tenant pods that violate priorityClassName, nodeSelector,
-                      maxGracePeriodSeconds, tolerableTaints or volumes. Consumers with the first build of chart 0.2 ignore these fields,
-                      so all their new pods would be rejected. Defaults to true. For a tenant from that build, defaults to false until
-                      its pods comply.
+                      maxGracePeriodSeconds, tolerableTaints, cniAnnotations or volumes. Consumers with the first build of chart 0.2
+                      ignore these fields, so all their new pods would be rejected. Defaults to true. For a tenant from that build,
+                      defaults to false until its pods comply.
                     type: boolean
                   holdDrainsSeconds:
                     description: |-
@@ -858,7 +867,7 @@ spec:
                       tolerableTaints lists the node taints that the tenant's pods may tolerate, as KEY (any value) or KEY=VALUE. Pods
                       get such tolerations from the patch of an OffloadPolicy, or from this cluster's admission. Nodes with these
                       taints do not count towards the offer. Defaults to none. The not-ready, unreachable and memory-pressure taints
-                      may always be tolerated.
+                      may always be tolerated, and so may kubernetes.io/arch=amd64.
                     items:
                       maxLength: 381
                       type: string
@@ -1937,6 +1946,10 @@ spec:
                           type: string
                         type: array
                         x-kubernetes-list-type: set
+                      cniAnnotations:
+                        description: cniAnnotations is the effective value of share.cniAnnotations.
+                          Empty means Allowed.
+                        type: string
                       disruptionProtection:
                         description: disruptionProtection is the effective value of
                           share.disruptionProtection. Empty means JobsOnly.
