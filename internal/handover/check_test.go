@@ -48,6 +48,9 @@ func TestCheck(t *testing.T) {
 		}), want: "pull m/web"},
 		"running Migration": {arrange: add(Home, &v1alpha1.Migration{ObjectMeta: named(shop, "m")}), want: "the Migration m is running"},
 		"rollout":           {arrange: web(func(d *appsv1.Deployment) { d.Status.UpdatedReplicas = 1 }), want: "deployment/web is in a rollout"},
+		"IP pool": {arrange: web(func(d *appsv1.Deployment) {
+			set(&d.Spec.Template.Annotations, "cni.projectcalico.org/ipv4pools", `["home"]`)
+		}), want: "network plugin: cni.projectcalico.org/ipv4pools"},
 		"operator": {arrange: web(func(d *appsv1.Deployment) {
 			d.OwnerReferences = []metav1.OwnerReference{{Kind: "Shop", Controller: new(true)}}
 		}), want: "controlled by Shop"},
@@ -102,6 +105,14 @@ func TestCheck(t *testing.T) {
 				t.Error("Check has modified its input")
 			}
 		})
+	}
+}
+
+func TestCheck_NamesExportedNamespaces(t *testing.T) {
+	const want = "until unpeer: billing, legacy"
+	got := Check(newWorld(t, 1).facts(shop), Options{}).Warnings
+	if !slices.ContainsFunc(got, func(warning string) bool { return strings.HasSuffix(warning, want) }) {
+		t.Errorf("got %q, want a warning that ends in %q", got, want)
 	}
 }
 

@@ -55,7 +55,7 @@ func TestTenant_PodAdmissionParams(t *testing.T) {
 			"spillway.dev/terms": "enforced", "spillway.dev/priority-class": "spillway-tenant",
 			"spillway.dev/node-selector":    "pool=lend,zone=",
 			"spillway.dev/tolerable-taints": "dedicated=tenants,guests", "spillway.dev/max-grace-period-seconds": "60",
-			"spillway.dev/volumes": "Portable",
+			"spillway.dev/volumes": "Portable", "spillway.dev/api-audiences": "https://issuer.example rke2",
 		}},
 		"enforced, without terms": {func(want *Tenant) { want.enforced = true }, map[string]string{"spillway.dev/terms": "enforced"}},
 	} {
@@ -239,6 +239,7 @@ func TestTenants_PublishesTerms(t *testing.T) {
 		MaxGracePeriodSeconds: share.MaxGracePeriodSeconds, PodSecurity: v1alpha1.PodSecurityBaseline,
 		Volumes:              v1alpha1.TenantVolumesPortable,
 		IngressExternalNames: v1alpha1.ExternalNamesRefused,
+		CNIAnnotations:       v1alpha1.CNIAnnotationsRefused,
 		DisruptionProtection: v1alpha1.DisruptionProtectionGrowingPools,
 		HomeReadiness:        true, Enforced: true}, first.Terms); diff != "" {
 		t.Errorf("terms (-want +got):\n%s", diff)

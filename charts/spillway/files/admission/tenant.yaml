@@ -518,10 +518,11 @@ spec:
       expression: >-
         [namespaceObject.metadata.?annotations[?'spillway.dev/node-selector'].orValue(''), variables.pooled ? variables.pool[2] : '']
         .filter(s, s != '').join(',')
+    # GKE Autopilot adds a toleration for amd64 to every pod, before this policy sees it.
     - name: taints
       expression: >-
         namespaceObject.metadata.?annotations[?'spillway.dev/tolerable-taints'].orValue('').split(',') +
-        (variables.pooled ? variables.pool[3] : '').split(',')
+        (variables.pooled ? variables.pool[3] : '').split(',') + ['kubernetes.io/arch=amd64']
     - name: grace
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/max-grace-period-seconds'].orValue('')
     # Node health taints may always be tolerated, because Kubernetes adds these tolerations itself.
@@ -529,6 +530,13 @@ spec:
       expression: "['node.kubernetes.io/not-ready', 'node.kubernetes.io/unreachable', 'node.kubernetes.io/memory-pressure']"
     - name: before
       expression: "variables.created ? [] : oldObject.spec.?tolerations.orValue([])"
+    - name: refusedTolerations
+      expression: >-
+        object.spec.?tolerations.orValue([]).filter(t, !(t in variables.before || t.?key.orValue('') != '' && (
+        t.key in variables.unwell || t.key in variables.taints ||
+        t.?operator.orValue('Equal') == 'Equal' && (t.key + '=' + t.?value.orValue('')) in variables.taints)))
+    - name: audiences
+      expression: namespaceObject.metadata.?annotations[?'spillway.dev/api-audiences'].orValue('').split(' ')
   validations:
     - expression: "!variables.created || size(variables.pools) == 0 || variables.pooled"
       message: a tenant's pod must be in a pool that the provider offers (share.pools)
@@ -551,11 +559,11 @@ spec:
     # devices would not count towards a pool.
     - expression: "!variables.created || !variables.pooled || size(object.spec.?resourceClaims.orValue([])) == 0"
       message: a tenant's pod in a pool must not have resourceClaims (request devices as an extended resource of the pool)
-    - expression: >-
-        object.spec.?tolerations.orValue([]).all(t, t in variables.before || t.?key.orValue('') != '' && (
-        t.key in variables.unwell || t.key in variables.taints ||
-        t.?operator.orValue('Equal') == 'Equal' && (t.key + '=' + t.?value.orValue('')) in variables.taints))
+    - expression: size(variables.refusedTolerations) == 0
       message: a tenant's pod may only tolerate taints that the provider allows (share.tolerableTaints)
+      messageExpression: >-
+        "a tenant's pod may only tolerate taints that the provider allows (share.tolerableTaints), but it tolerates " +
+        variables.refusedTolerations.map(t, string(t.?key.orValue('every taint'))).join(', ')
     # hostPath volumes are left to the Pod Security level.
     - expression: >-
         !variables.created || namespaceObject.metadata.?annotations[?'spillway.dev/volumes'].orValue('') != 'Portable' ||
@@ -567,7 +575,7 @@ spec:
     - expression: >-
         !variables.created || object.spec.?volumes.orValue([]).all(v, !has(v.projected) || v.projected.?sources.orValue(null) == null ||
         v.projected.sources.all(s, !has(s.serviceAccountToken) || s.serviceAccountToken.?audience.orValue('') != '' &&
-        !s.serviceAccountToken.audience.contains('kubernetes.default')))
+        !s.serviceAccountToken.audience.contains('kubernetes.default') && !(s.serviceAccountToken.audience in variables.audiences)))
       message: a tenant's pod must have no token for this cluster's API server (set automountServiceAccountToken to false)
     - expression: >-
         !variables.created || variables.grace == '' ||
@@ -581,6 +589,55 @@ metadata:
   name: spillway-tenant-pods
 spec:
   policyName: spillway-tenant-pods
+  validationActions: [Deny]
+---
+# Network plugins take a pod's IP pool, address and further networks from its annotations, and record their results there.
+# A tenant must neither choose the former nor change the latter.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: spillway-tenant-cni
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {spillway.dev/terms: enforced}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [pods]
+  matchConditions:
+    - name: judged
+      expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
+  variables:
+    - name: before
+      expression: "request.operation == 'CREATE' ? {} : oldObject.metadata.?annotations.orValue({})"
+    - name: after
+      expression: object.metadata.?annotations.orValue({})
+    - name: changed
+      expression: >-
+        variables.after.filter(k, !(k in variables.before) || variables.before[k] != variables.after[k]) +
+        variables.before.filter(k, !(k in variables.after))
+    # The keys are those of reflector/translate/cni.go. Under Multus, Istio's plugin is a network without an interface.
+    - name: refused
+      expression: >-
+        variables.changed.filter(k,
+        k.matches('^io[.]cilium[./]|(^|[.])(projectcalico[.]org|cilium[.]io|antrea[.]io|ovn[.]org|ovn[.]kubernetes[.]io|cni[.]cncf[.]io|multus-cni[.]io|spidernet[.]io|vpc[.]amazonaws[.]com)/') &&
+        !k.startsWith('ingress.cilium.io/') &&
+        !(request.operation == 'CREATE' && k == 'k8s.v1.cni.cncf.io/networks' && variables.after[k] in ['istio-cni', 'default/istio-cni']))
+  validations:
+    - expression: namespaceObject.metadata.?annotations[?'spillway.dev/cni-annotations'].orValue('') != 'Refused' || size(variables.refused) == 0
+      message: a tenant must not add, change or remove a pod's annotations for network plugins (share.cniAnnotations)
+      messageExpression: >-
+        'a tenant must not add, change or remove the annotation ' + string(variables.refused[0]) + ' of a network plugin (share.cniAnnotations)'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: spillway-tenant-cni
+spec:
+  policyName: spillway-tenant-cni
   validationActions: [Deny]
 ---
 # Once a pod has held a cordoned node for share.holdDrainsSeconds, the provider labels it and removes the annotations that
