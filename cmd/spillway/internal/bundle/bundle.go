@@ -1,6 +1,7 @@
-// Package bundle writes the archive of `spillway doctor --bundle`: versions, Spillway's objects, Events and logs.
+// Package bundle writes the archive of `spillway doctor --bundle`: versions, Spillway's objects, Nodes, StorageClasses,
+// Events and logs.
 //
-// It never requests a Secret or a ConfigMap. Everything else passes through redact.go.
+// It requests no Secret, and of ConfigMaps only the handover records. Everything passes through redact.go.
 package bundle
 
 import (
@@ -18,6 +19,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -94,6 +97,11 @@ func lists() (all []list) {
 	all = append(all,
 		list{"virtual-nodes", core("nodes"), "", metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer}},
 		list{"gateway-nodes", core("nodes"), "", metav1.ListOptions{LabelSelector: v1alpha1.LabelGateway}},
+		list{"real-nodes", core("nodes"), "", metav1.ListOptions{LabelSelector: "!" + v1alpha1.LabelPeer}},
+		list{"storageclasses", storagev1.SchemeGroupVersion.WithResource("storageclasses"), "", metav1.ListOptions{}},
+		list{"handovers", core("configmaps"), v1alpha1.SystemNamespace, metav1.ListOptions{LabelSelector: v1alpha1.LabelHandoverLink}},
+		list{path.Join(v1alpha1.SystemNamespace, "endpointslices"), discoveryv1.SchemeGroupVersion.WithResource("endpointslices"),
+			v1alpha1.SystemNamespace, metav1.ListOptions{}},
 		list{"events", core("events"), "", metav1.ListOptions{FieldSelector: "source=spillway"}})
 	for _, namespace := range []string{v1alpha1.SystemNamespace, v1alpha1.AgentNamespace} {
 		for _, resource := range []schema.GroupVersionResource{core("pods"), core("services"), core("events"), apps("deployments"), apps("daemonsets")} {

@@ -26,6 +26,9 @@ func TestWrite_Redacts(t *testing.T) {
     gate: {http: {url: "https://user:SECRET@SECRET@kept-gate/path?key=SECRET"}}
     gateways: [{publicKey: `+key+`}]
   status: {message: 'kept-message: Invalid value: "SECRET-in-patch"'}
+- metadata: {annotations: {storageclass.kubernetes.io/is-default-class: kept-default}}
+  parameters: {type: kept-type, restuserkey: SECRET}
+  mountOptions: [kept-option, "vers=3,password=SECRET"]
 `), &objects); err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +58,7 @@ func TestWrite_Redacts(t *testing.T) {
 		t.Errorf("the bundle has a secret:\n%s", text)
 	}
 
-	for _, kept := range []string{"annotation", "name", "flag", "host", "gate", "message", "log", "error", "line"} {
+	for _, kept := range []string{"annotation", "name", "flag", "host", "gate", "message", "log", "error", "line", "default", "type", "option"} {
 		if !strings.Contains(text, "kept-"+kept) {
 			t.Errorf("the bundle lacks kept-%s:\n%s", kept, text)
 		}

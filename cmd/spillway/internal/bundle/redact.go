@@ -34,7 +34,11 @@ func (r *redactor) removeFields(key string, value any) any {
 			switch {
 			case key == "env" && name == "value", key == "patch" && name == "env", key == "httpHeaders" && name == "value":
 				v[name] = mapStrings(child, r.remove)
-			case key == "annotations" && !strings.Contains(name, v1alpha1.KeyPrefix), name == "caBundle":
+			case key == "parameters" && !plainParameter.MatchString(name):
+				v[name] = redacted
+			case name == "mountOptions":
+				v[name] = mapStrings(child, withoutOptionValue)
+			case key == "annotations" && !isPlainAnnotation(name), name == "caBundle":
 				v[name] = redacted // tools store whole manifests in annotations
 			default:
 				v[name] = r.removeFields(name, child)
@@ -43,6 +47,22 @@ func (r *redactor) removeFields(key string, value any) any {
 	}
 
 	return value
+}
+
+// plainParameter matches the StorageClass parameters that are kept. Some drivers take passwords in others.
+var plainParameter = regexp.MustCompile(`(?i)^(type|skuname|(csi\.storage\.k8s\.io/)?fstype|encrypted|iops|throughput|replication-type|numberofreplicas)$`)
+
+// withoutOptionValue redacts the value of a mount option, which can be a password.
+func withoutOptionValue(option string) string {
+	if name, _, ok := strings.Cut(option, "="); ok {
+		return name + "=" + redacted
+	}
+	return option
+}
+
+// isPlainAnnotation reports whether an annotation is Spillway's, or marks the default StorageClass.
+func isPlainAnnotation(name string) bool {
+	return strings.Contains(name, v1alpha1.KeyPrefix) || strings.HasSuffix(name, ".kubernetes.io/is-default-class")
 }
 
 func (r *redactor) remove(value string) string {
