@@ -64,6 +64,12 @@ func runPod(pod *corev1.Pod, failures string) map[string]any {
 			State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: message}}}}
 	}
 
+	if pod.Spec.Containers[0].Args[0] == "canary" {
+		pod.Status.Phase = corev1.PodSucceeded
+		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{
+			Terminated: &corev1.ContainerStateTerminated{Message: `{"hostIP":"192.0.2.7","dnsError":"` + failures + `"}`}}}}
+	}
+
 	data, _ := json.Marshal(pod)
 	var object map[string]any
 	_ = json.Unmarshal(data, &object)
@@ -176,11 +182,14 @@ func TestDoctor_PodToPod(t *testing.T) {
 		want     string
 	}{
 		"both ways":         {nil, "both ways, 12.0 ms round trip"},
+		"canary":            {map[string]string{"canary-0-0": "no such host"}, "DNS fails on node 192.0.2.7: no such host"},
 		"to the provider":   {map[string]string{"near-client": "i/o timeout"}, "a pod of the consumer does not reach one at the provider"},
 		"from the provider": {map[string]string{"far-client": "i/o timeout"}, "a pod at the provider does not reach one of the consumer"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newTunnelPair(t)
+			p.Home.PutYAML(t, "/api/v1/nodes/spillway-cloud", `{metadata: {name: spillway-cloud, labels: {spillway.dev/peer: cloud}},
+  status: {conditions: [{type: Ready, status: "True"}]}}`)
 			p.runPods(t, test.failures)
 			_, out, errs := p.run(t, "doctor", "--remote-context", "cloud", "--pods")
 			if !strings.Contains(out, test.want) {

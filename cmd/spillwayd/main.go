@@ -43,7 +43,7 @@ func run() int {
 	}
 
 	root.AddCommand(controllerCommand(), nodeCommand(), logsCommand(), moverCommand(), netbenchCommand(),
-		copySelfCommand(), preDeleteCommand(), rehearseCommand(), versionCommand(), clidoc.Command())
+		canaryCommand(), copySelfCommand(), preDeleteCommand(), rehearseCommand(), versionCommand(), clidoc.Command())
 	if err := root.ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "spillwayd: "+err.Error())
 		return 1

@@ -46,7 +46,7 @@ func components() []component {
 			"nodegroups proposes and checks pools for all commands and imports no command"},
 		{"cmd/spillway/peerings", []string{
 			"cmd/spillway/cluster", "cmd/spillway/console", "internal/rules/residency", "internal/rules/volumes", "internal/state",
-			"peering/policy", "peering/v1alpha1",
+			"internal/network/address", "peering/policy", "peering/v1alpha1",
 		}, "peerings interprets Peerings for all commands and imports no command"},
 		{"cmd/spillwayd", []string{
 			"cmd/spillwayd/internal/nodeclean", "cmd/spillwayd/internal/oneport", "cmd/spillwayd/internal/predelete",

@@ -15,8 +15,8 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
-	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/internal/network/netbench"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -28,6 +28,8 @@ const (
 
 	// cleanupTimeout limits the deletion of the temporary namespace, including its twins.
 	cleanupTimeout = time.Minute
+	// podLifetime ends the pods of a command that was killed.
+	podLifetime = 15 * time.Minute
 )
 
 // Names of the server pods. The local one runs in this cluster, the remote one in the peer.
@@ -43,7 +45,8 @@ type Fixture struct {
 	peering   *v1alpha1.Peering
 	image     string
 	steps     *console.Steps
-	namespace string // empty until it is created
+	namespace string  // empty until it is created
+	server    *Server // nil until StartServer succeeds
 }
 
 // errNoImage means that no workload in the cluster uses a spillwayd image.
@@ -115,6 +118,9 @@ type podOptions struct {
 	args   []string // arguments of netbench
 	remote bool     // whether the pod runs in the peer
 	node   string   // required node; if empty, the pod prefers a node other than that of localServer
+
+	pool          *corev1.Node // the virtual node of a remote pod; if nil, any of the peer
+	extraLifetime time.Duration
 }
 
 func (f *Fixture) createPod(ctx context.Context, opts podOptions) error {
@@ -128,7 +134,7 @@ func (f *Fixture) newPod(opts podOptions) *corev1.Pod {
 	yes := true
 	no := false
 	user := int64(65532)
-	deadline := int64(900)
+	deadline := int64((podLifetime + opts.extraLifetime).Seconds())
 	grace := int64(1)
 	labels := map[string]string{v1alpha1.LabelBench: opts.name, cluster.LabelManagedBy: cluster.ManagedBy}
 
@@ -152,6 +158,9 @@ func (f *Fixture) newPod(opts podOptions) *corev1.Pod {
 		spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 		if b := f.peering.Spec.Borrow; b != nil && len(b.Pools) > 1 {
 			spec.Tolerations = append(spec.Tolerations, corev1.Toleration{Key: v1alpha1.TaintPool, Operator: corev1.TolerationOpExists})
+		}
+		if opts.pool != nil {
+			requirePool(&spec, opts.pool)
 		}
 	case opts.node != "":
 		spec.Affinity.NodeAffinity = &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
@@ -226,11 +235,13 @@ func (f *Fixture) waitForPod(ctx context.Context, name string, done func(*corev1
 			if pod := pods[f.namespace+"/"+name]; pod != nil {
 				last = pod
 				f.steps.Progress("pod %s is %s", name, describeStatus(pod))
-				return done(pod)
+				return done(pod) || podview.IsSimulated(pod)
 			}
 			return false
 		})
 	switch {
+	case err == nil && podview.IsSimulated(last):
+		return last, fmt.Errorf("pod %s is on %w", name, ErrSimulated)
 	case err == nil:
 		return last, nil
 	case errors.Is(err, context.DeadlineExceeded) && last != nil:
@@ -315,62 +326,5 @@ func aliasInPeer(p *v1alpha1.Peering, local netip.Addr) netip.Addr {
 	if remote == nil {
 		return local
 	}
-
-	for _, alias := range remote.Aliases {
-		from, errFrom := netip.ParsePrefix(alias.Range)
-		to, errTo := netip.ParsePrefix(alias.As)
-		if errFrom != nil || errTo != nil {
-			continue
-		}
-		if mapped, ok := address.Map(local, from, to); ok {
-			return mapped
-		}
-	}
-
-	return local
-}
-
-// CheckConnectivity tests connections from a local pod to a pod in the peer, and in the opposite direction.
-func (f *Fixture) CheckConnectivity(ctx context.Context) *Connectivity {
-	if err := f.createService(ctx); err != nil {
-		return &Connectivity{SetupError: err.Error()}
-	}
-
-	serverIPs := map[string]netip.Addr{}
-	for _, name := range []string{localServer, remoteServer} {
-		if err := f.createPod(ctx, podOptions{name: name, args: []string{"serve"}, remote: name == remoteServer}); err != nil {
-			return &Connectivity{SetupError: err.Error()}
-		}
-	}
-
-	for _, name := range []string{localServer, remoteServer} {
-		pod, err := f.waitForRunning(ctx, name)
-		if err == nil {
-			serverIPs[name], err = podIP(pod)
-		}
-		if err != nil {
-			return &Connectivity{SetupError: err.Error()}
-		}
-	}
-
-	result := &Connectivity{}
-	shortRun := []string{"--duration", "0s", "--count", "20", "--wait", "15s", "--timeout", "40s"}
-	mapped, _, err := f.measure(ctx, podOptions{name: "near-client", args: shortRun}, serverIPs[remoteServer])
-	if err != nil {
-		result.OutboundError = err.Error()
-	}
-
-	result.OutboundRTTMicros = mapped.TCP.MedianMicros
-	if _, _, err := f.measure(ctx, podOptions{name: "far-client", args: shortRun, remote: true},
-		aliasInPeer(f.peering, serverIPs[localServer])); err != nil {
-		result.InboundError = err.Error()
-	}
-	return result
-}
-
-// Connectivity is the result of CheckConnectivity.
-type Connectivity struct {
-	SetupError                  string // empty if the server pods started
-	OutboundError, InboundError string // empty if the direction works
-	OutboundRTTMicros           float64
+	return peerings.Translate(remote.Aliases, local)
 }

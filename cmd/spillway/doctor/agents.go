@@ -65,6 +65,10 @@ func (s *clusterState) fetchReports(ctx context.Context, a *agentClient) {
 	var group sync.WaitGroup
 	semaphore := make(chan struct{}, maxConcurrentAgents)
 	for i := range s.nodes {
+		if s.nodes[i].simulated {
+			continue
+		}
+
 		group.Go(func() {
 			semaphore <- struct{}{}
 			defer func() { <-semaphore }()

@@ -69,7 +69,7 @@ type hop struct {
 	Fix     string `json:"fix,omitempty"`
 }
 
-// runChecks runs all checks. first is the first failed hop, or nil.
+// runChecks runs all checks. first is the failed hop that is the cause, or nil.
 func runChecks(snap snapshot) (hops []hop, first *hop) {
 	external := snap.mode() == v1alpha1.TunnelModeExternal
 	for _, c := range checks() {
@@ -87,7 +87,13 @@ func runChecks(snap snapshot) (hops []hop, first *hop) {
 		}
 	}
 
-	return hops, first
+	// A canary tests the path itself, so its failure says more than that reports could not be read.
+	canaries := snap.canaries.hops()
+	i := slices.IndexFunc(canaries, func(h hop) bool { return h.Outcome == hopFailed })
+	if i >= 0 && (first == nil || first.Name == "agents") {
+		first = &canaries[i]
+	}
+	return append(hops, canaries...), first
 }
 
 func passed(format string, args ...any) finding {
@@ -182,12 +188,15 @@ func checkNetworks(snap snapshot) finding {
 func checkAgents(snap snapshot) finding {
 	total := 0
 	notReady := 0
+	simulated := 0
 	for _, s := range snap.clusters {
 		var unresponsive []string
 		for _, n := range s.nodes {
 			switch {
 			case n.report != nil:
 				total++
+			case n.simulated:
+				simulated++
 			case n.unauthorized:
 				return failed(fmt.Sprintf("Ask an administrator of that cluster for permission to create serviceaccounts/token for %s in namespace %s. If there "+
 					"is no such ServiceAccount, %s creates it.",
@@ -208,10 +217,14 @@ func checkAgents(snap snapshot) finding {
 		}
 	}
 
+	message := console.Plural(total, "node") + " responded"
 	if notReady > 0 {
-		return passed("%s responded, %d not Ready", console.Plural(total, "node"), notReady)
+		message += fmt.Sprintf(", %d not Ready", notReady)
 	}
-	return passed("%s responded", console.Plural(total, "node"))
+	if simulated > 0 {
+		message += fmt.Sprintf(", %d simulated", simulated)
+	}
+	return passed("%s", message)
 }
 
 // checkKernels reports the errors of the agents themselves, which would cause later checks to fail.

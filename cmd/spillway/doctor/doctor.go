@@ -1,7 +1,8 @@
 // Package doctor implements `spillway doctor`, which checks the path between the pods of two clusters hop by hop and
 // reports the first failure.
 //
-// gather.go reads a snapshot of both clusters. The checks, listed in checks.go, are pure functions of the snapshot.
+// gather.go reads a snapshot of both clusters, and canary_run.go adds the results of test pods. The checks, listed in
+// checks.go, are pure functions of the snapshot.
 package doctor
 
 import (
@@ -25,6 +26,7 @@ type options struct {
 	hasRemote     bool
 	name          string // Peering name; if empty, the Peering with the remote cluster, or the only one
 	pods          bool
+	yes           bool // pools may grow
 	image         string
 	timeout       time.Duration
 	format        string
@@ -55,6 +57,9 @@ names, keys, firewall, handshake, addresses, packet size, routes, translation an
 also connect to each other. The first hop that fails is the cause of all later failures. The command says how to fix it,
 and exits with status 1.
 
+--pods also runs canaries in each pool: twins that resolve a name, and call a Service and the API server at home. The
+command asks before it makes a pool add a node. Without a terminal it skips such a pool, unless you give --yes.
+
 It also checks each virtual node and pool, and whether a provider's pools suit its autoscaler. Warnings do not
 change the exit status.
 
@@ -62,11 +67,12 @@ Specify the other cluster too (--remote-context): both ends are needed to find i
 can omit NAME if there is only one Peering, or if --remote-context identifies it.
 
 --bundle also writes an archive for a bug report, even if the checks fail: the result, versions, Spillway's objects,
-Events and logs. It has no Secret, token, key or value of an environment variable. It does have names and addresses.`,
+Nodes, StorageClasses, the gateways' EndpointSlices, handover records, Events and logs. It has no Secret, token, key or
+value of an environment variable. It does have names and addresses.`,
 		Example: `  spillway doctor
   spillway doctor cloud --context home --remote-context cloud
 
-  # also from pod to pod, both ways (in a temporary namespace)
+  # also from pod to pod, and with canaries in each pool (in a temporary namespace)
   spillway doctor cloud --remote-context cloud --pods
 
   # for a bug report
@@ -86,11 +92,12 @@ Events and logs. It has no Secret, token, key or value of an environment variabl
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &opts.local, &opts.remote)
 	cluster.AddClusterAPIFlags(flags, &opts.remote)
-	flags.BoolVar(&opts.pods, "pods", false, "also start a small pod here and one in the peer, and test the connection between them")
+	flags.BoolVar(&opts.pods, "pods", false, "also run canaries in each pool, and test the connection between a pod here and one in the peer")
+	flags.BoolVarP(&opts.yes, "yes", "y", false, "let pools add a node for a canary, without asking")
 	flags.StringVar(&opts.image, "image", "",
 		"image of those pods; must accept the arguments of spillwayd (default: this cluster's spillwayd image)")
 	flags.StringVar(&opts.bundle, "bundle", "", "also write a tar.gz `file` for a bug report")
-	flags.DurationVar(&opts.timeout, "timeout", 2*time.Minute, "time limit for all checks")
+	flags.DurationVar(&opts.timeout, "timeout", 2*time.Minute, "time limit for the checks, and again for each stage of --pods; a new node also gets its pool's startsWithin")
 	flags.StringVarP(&opts.format, "output", "o", "", "print json or yaml")
 	return cmd
 }
@@ -128,6 +135,10 @@ func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
 	d.steps.W = term.Err // progress goes to stderr, results to stdout
 	d.steps.Style = console.StyleFor(term.Err)
 	snap, err := d.gather(checkCtx)
+	if err == nil && opts.pods && checkPeerings(snap).outcome == hopOK {
+		d.runTestPods(ctx, term, &snap)
+		err = ctx.Err() // interrupted canaries have no verdict
+	}
 
 	result := Diagnosis{Command: "doctor", Hops: []hop{}}
 	if d.homePeering != nil {
@@ -253,11 +264,6 @@ func (d *runner) gather(ctx context.Context) (snap snapshot, err error) {
 		if err := snap.sampleTraffic(ctx, clients); err != nil {
 			return snap, err
 		}
-	}
-
-	if d.opts.pods && snap.mode() != v1alpha1.TunnelModeOff && checkAccess(snap).outcome == hopOK {
-		d.steps.Current("creating pods")
-		snap.pods = d.runTestPods(ctx)
 	}
 
 	snap.now = d.home.Clock.Now()

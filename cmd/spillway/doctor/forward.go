@@ -78,7 +78,7 @@ func (snap snapshot) losesForwardedPackets() bool {
 	if snap.pods != nil && (snap.pods.OutboundError != "" || snap.pods.InboundError != "") {
 		return true
 	}
-	return slices.ContainsFunc(snap.clusters, func(s clusterState) bool {
+	return snap.canaries.losesPackets() || slices.ContainsFunc(snap.clusters, func(s clusterState) bool {
 		up := meta.FindStatusCondition(s.peering.Status.Conditions, v1alpha1.ConditionTunnelUp)
 		return up != nil && up.Reason == v1alpha1.ReasonPodsUnreached
 	})

@@ -12,7 +12,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/cmd/spillway/bench"
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/nodegroups"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
@@ -71,6 +70,8 @@ func (s *clusterState) gather(ctx context.Context, a *agentClient) error {
 func newNodeState(n *corev1.Node) nodeState {
 	v := nodeState{name: n.Name, kernel: n.Status.NodeInfo.KernelVersion, ready: cluster.IsNodeReady(n)}
 	_, v.gateway = n.Labels[v1alpha1.LabelGateway]
+	v.simulated = isSimulated(n)
+	v.addresses = n.Status.Addresses
 	return v
 }
 
@@ -181,29 +182,4 @@ func lookupError(ctx context.Context, name string) string {
 		return err.Error()
 	}
 	return ""
-}
-
-// runTestPods creates a pod in each cluster and tests connectivity in both directions.
-func (d *runner) runTestPods(ctx context.Context) *bench.Connectivity {
-	home := d.home
-	peering := d.homePeering
-	if peering.Spec.Borrow == nil {
-		if d.remotePeering == nil || d.remotePeering.Spec.Borrow == nil {
-			return &bench.Connectivity{SetupError: "this cluster does not borrow from the peer, so it cannot run pods there; try it from the other cluster"}
-		}
-		// the remote cluster is the consumer
-		home = d.remote
-		peering = d.remotePeering
-	}
-
-	fixture, err := bench.NewFixture(ctx, home, peering, d.opts.image, d.steps)
-	if err != nil {
-		return &bench.Connectivity{SetupError: err.Error()}
-	}
-
-	result := fixture.CheckConnectivity(ctx)
-	if err := fixture.Cleanup(ctx); err != nil && result.SetupError == "" {
-		result.SetupError = err.Error()
-	}
-	return result
 }

@@ -352,13 +352,14 @@ func checkPaths(snap snapshot) finding {
 // path.
 func checkSamples(snap snapshot) finding {
 	total := 0
-	for _, s := range snap.clusters {
+	for i, s := range snap.clusters {
+		simulated := snap.simulatedPeerNodes(i)
 		for _, n := range s.nodes {
 			if n.report == nil {
 				continue
 			}
 
-			probed, unreachable := samplesOf(n.report, s.peering.Name)
+			probed, unreachable := samplesOf(n.report, s.peering.Name, simulated)
 			total += probed
 			switch {
 			case probed > 0 && len(unreachable) == probed:
@@ -378,9 +379,9 @@ func checkSamples(snap snapshot) finding {
 }
 
 // samplesOf returns how many nodes of a peer an agent has probed, and the names of those that it does not reach.
-func samplesOf(agent *report.Node, peer string) (probed int, unreachable []string) {
+func samplesOf(agent *report.Node, peer string, ignored []string) (probed int, unreachable []string) {
 	for _, sample := range agent.Samples {
-		if sample.Peer != peer {
+		if sample.Peer != peer || slices.Contains(ignored, sample.Remote) {
 			continue
 		}
 
@@ -403,6 +404,8 @@ func checkPods(snap snapshot) finding {
 		return failed(policy, "a pod of the consumer does not reach one at the provider: %s", p.OutboundError)
 	case p.InboundError != "":
 		return failed(policy, "a pod at the provider does not reach one of the consumer: %s", p.InboundError)
+	case p.Skipped != "":
+		return skipped("%s", p.Skipped)
 	}
 
 	return passed("both ways, %s round trip", console.Milliseconds(time.Duration(snap.pods.OutboundRTTMicros)*time.Microsecond))

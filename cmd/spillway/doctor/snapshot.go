@@ -20,6 +20,7 @@ type snapshot struct {
 	now      time.Time
 	clusters []clusterState      // the local cluster, then the remote one if it was inspected
 	pods     *bench.Connectivity // nil without --pods
+	canaries canaryState
 }
 
 func (s clusterState) ref() cluster.KubeconfigRef { return s.flags.WithContext(s.context) }
@@ -44,6 +45,8 @@ type nodeState struct {
 	name         string
 	ready        bool
 	gateway      bool
+	simulated    bool // by kwok, so it runs no agent
+	addresses    []corev1.NodeAddress
 	kernel       string       // version
 	report       *report.Node // nil if it could not be read; see reportError
 	reportError  string
