@@ -162,6 +162,11 @@ fuzz: ## Run every fuzz test, one after the other (FUZZTIME=1m each; RUN=pattern
 test-lab: bin/lab bin/suite ## Run all scenarios in their short form (RUN=pattern)
 	$(SUITE) $(ARGS)
 
+.PHONY: test-clusters
+test-clusters: ## Run the scenarios that need no lab on your own peered clusters (ARGS="-context A -remote-context B -registry R")
+	go build -ldflags=-s -o bin/existing ./e2e/existing
+	exec bin/existing $(if $(RUN),-run '$(RUN)') $(ARGS)
+
 .PHONY: test-long
 test-long: bin/lab bin/suite $(if $(RUN),,test-race) ## Run all scenarios in their long form, with repetitions and large sizes; also test-race, unless RUN=pattern is given
 	$(SUITE) -long $(ARGS)

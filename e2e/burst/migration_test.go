@@ -21,7 +21,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
-	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 	"github.com/spillway-dev/spillway/e2e/load"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -37,7 +36,7 @@ const (
 // 200 requests per second (120 in the short form) through its Service. Then a gate that fails in the second step rolls
 // a Migration back. No request may fail, or stall while a control does not.
 func TestStagedMigration(t *testing.T) {
-	s := newScenario(t)
+	s := newPortableScenario(t)
 	s.alone = true
 	address := s.createService("web")
 	s.createDeployment("web", webPods, server(drainPeriod()))
@@ -62,6 +61,11 @@ func TestStagedMigration(t *testing.T) {
 	s.expectCreated("web", 2*webPods, webPods)
 	s.expectNoFailures("home", requests, start)
 	s.expectAllRespond(requests, false)
+
+	if !framework.InLab() {
+		t.Log("the failing gate needs the lab, whose controller reaches a server of this process")
+		return
+	}
 
 	start = time.Now()
 	s.migrateWithFailingGate()
@@ -178,7 +182,7 @@ func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start
 	tally = &load.Collector{}
 	control := s.startControl()
 	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To(int64(2 * load.Timeout.Seconds())), Containers: []corev1.Container{{
-		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever,
+		Name: "app", Image: framework.AppImage(), ImagePullPolicy: framework.PullPolicy(),
 		Args: []string{"load", url, fmt.Sprint(framework.RequestRate()), load.Timeout.String(), control},
 	}}}
 	pods := s.Home.CoreV1().Pods(s.ns)
@@ -280,7 +284,7 @@ func (s *scenario) expectAllRespond(requests *load.Collector, offloaded bool) {
 	}
 
 	for node := range sum.Nodes {
-		if strings.Contains(node, framework.West) != offloaded {
+		if strings.HasPrefix(node, "spillway-") != offloaded {
 			s.Errorf("answers came from node %s: %v", node, sum)
 		}
 	}

@@ -56,9 +56,16 @@ type scenario struct {
 // Migrations let pods leave.
 func newScenario(t testing.TB) *scenario {
 	t.Helper()
-	framework.SkipUnlessRealNodes(t)
-	s := &scenario{TB: t, ClusterPair: shared.Get(t), ns: strings.ToLower(t.Name())}
-	config := s.Lab.Cluster(framework.East).Config()
+	framework.SkipUnlessLab(t)
+	return newPortableScenario(t)
+}
+
+// newPortableScenario is newScenario for a test that also runs on a user's clusters.
+func newPortableScenario(t testing.TB) *scenario {
+	t.Helper()
+	framework.SkipUnlessPair(t)
+	s := &scenario{TB: t, ClusterPair: shared.Get(t), ns: framework.Namespace(strings.ToLower(t.Name()))}
+	config := s.Config(framework.East)
 	policies, err := peeringclient.NewPolicies(config)
 	s.check(err)
 
@@ -117,7 +124,11 @@ func (s *scenario) recordHistory() {
 
 // diagnostics returns the history and state of the scenario's namespace, and the end of each spillwayd log.
 func (s *scenario) diagnostics() string {
-	text := s.history.String() + podhistory.DumpNamespace(context.Background(), s.Lab.Cluster(framework.East).Config(), s.ns)
+	text := s.history.String() + podhistory.DumpNamespace(context.Background(), s.Config(framework.East), s.ns)
+	if s.Lab == nil {
+		return text
+	}
+
 	for _, cluster := range []string{framework.East, framework.West} {
 		log, _ := os.ReadFile(s.Lab.Cluster(cluster).Component(lab.Spillwayd).Log())
 		lines := strings.Split(strings.TrimSpace(string(log)), "\n")
@@ -211,6 +222,6 @@ func (s *scenario) kubectl(args ...string) {
 }
 
 // toWest is the destination of bursts and Migrations.
-func toWest() v1alpha1.Destination { return v1alpha1.Destination{Peer: framework.West} }
+func toWest() v1alpha1.Destination { return v1alpha1.Destination{Peer: framework.PeerName()} }
 
 func toHome() v1alpha1.Destination { return v1alpha1.Destination{Home: true} }

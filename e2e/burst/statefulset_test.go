@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -27,11 +28,13 @@ const (
 // first, each after the previous one is Ready. No two processes may ever have the same identity.
 func TestStatefulSetMoves(t *testing.T) {
 	t.Parallel()
-	s := newScenario(t)
+	s := newPortableScenario(t)
 	s.createService("ordinal")
 	s.createStatefulSet("ordinal", ordinals, server(time.Second))
 	s.waitForPods(longTimeout, "ordinal", ordinals, 0)
-	stopWatching := s.watchProcesses("ordinal-")
+	if framework.InLab() { // elsewhere, the pods' processes are on other machines
+		defer s.expectSingleProcesses(s.watchProcesses("ordinal-"))
+	}
 
 	set := v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadStatefulSet, Name: "ordinal"}}}
 	for i, leg := range []struct {
@@ -45,7 +48,10 @@ func TestStatefulSetMoves(t *testing.T) {
 		s.expectOrder(leg.name, (i+1)*ordinals)
 	}
 	s.expectCreated("ordinal", 2*ordinals, ordinals)
+}
 
+// expectSingleProcesses checks that each ordinal had three processes, one after the other.
+func (s *scenario) expectSingleProcesses(stopWatching func() (map[string]int, []string)) {
 	started, duplicates := stopWatching()
 	for _, message := range duplicates {
 		s.Error(message)

@@ -14,7 +14,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
-	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
 const port = 8080
@@ -30,7 +29,7 @@ func server(drain time.Duration) corev1.PodSpec {
 		return corev1.EnvVar{Name: name, ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: field}}}
 	}
 	c := corev1.Container{
-		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"serve"},
+		Name: "app", Image: framework.AppImage(), ImagePullPolicy: framework.PullPolicy(), Args: []string{"serve"},
 		Env: []corev1.EnvVar{from("POD", "metadata.name"), from("NODE", "spec.nodeName")},
 		ReadinessProbe: &corev1.Probe{PeriodSeconds: 1, TimeoutSeconds: 30, ProbeHandler: corev1.ProbeHandler{
 			HTTPGet: &corev1.HTTPGetAction{Path: "/healthz", Port: intstr.FromInt32(port)},
@@ -48,7 +47,7 @@ func server(drain time.Duration) corev1.PodSpec {
 // sleeper returns an idle pod that requests cpu and terminates promptly.
 func sleeper(cpu resource.Quantity) corev1.PodSpec {
 	return corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To[int64](1), Containers: []corev1.Container{{
-		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"sleep"},
+		Name: "app", Image: framework.AppImage(), ImagePullPolicy: framework.PullPolicy(), Args: []string{"sleep"},
 		Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceCPU: cpu}},
 	}}}
 }

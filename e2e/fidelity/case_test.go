@@ -15,7 +15,6 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // testCase is a pod manifest to run both at home and in the peer.
@@ -64,8 +63,7 @@ func (s testCase) pod(side, node string) (*corev1.Pod, error) {
 	}
 
 	maps.Copy(pod.Spec.NodeSelector, framework.NodeSelector(node))
-	pod.Spec.Tolerations = append(pod.Spec.Tolerations,
-		corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists})
+	pod.Spec.Tolerations = append(pod.Spec.Tolerations, framework.PeerTolerations()...)
 	if pod.Spec.TerminationGracePeriodSeconds == nil {
 		pod.Spec.TerminationGracePeriodSeconds = new(int64(1))
 	}
@@ -73,9 +71,9 @@ func (s testCase) pod(side, node string) (*corev1.Pod, error) {
 	for _, list := range [...][]corev1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 		for i := range list {
 			if list[i].Image == "" {
-				list[i].Image = appImage
+				list[i].Image = framework.AppImage()
 			}
-			list[i].ImagePullPolicy = corev1.PullNever
+			list[i].ImagePullPolicy = framework.PullPolicy()
 		}
 	}
 

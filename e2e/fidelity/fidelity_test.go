@@ -22,7 +22,7 @@ import (
 // suiteTimeout bounds all test cases together, from the first pod creation. Two idle cores need a tenth of it.
 const suiteTimeout = 16 * time.Minute
 
-const namespace = "fidelity"
+var namespace = framework.Namespace("fidelity")
 
 // maxActiveCases is the number of test cases that have pods at the same time. With more, each pod starts later and the
 // suite is no faster.
@@ -47,17 +47,23 @@ type podPair struct {
 // suite is one run of all test cases.
 type suite struct {
 	*fixture
-	pairs []*podPair
-	seen  map[difference]bool // the intended differences that were observed
+	twinNamespace string
+	pairs         []*podPair
+	seen          map[difference]bool // the intended differences that were observed
 	podHistory
 	started time.Time
 }
 
 // TestFidelity creates the two pods of each test case and waits until they match.
 func TestFidelity(t *testing.T) {
-	s := &suite{fixture: getFixture(t), seen: map[difference]bool{}}
+	s := &suite{fixture: getPortableFixture(t), seen: map[difference]bool{}}
 	s.createNamespace(t, namespace)
+	s.twinNamespace = s.tenantNamespace(t, namespace)
 	for _, shape := range testCases() {
+		if !framework.InLab() && !slices.Contains(portableCases(), shape.name) {
+			t.Run(shape.name, func(t *testing.T) { framework.SkipUnlessLab(t) })
+			continue
+		}
 		if framework.IsLong() || !shape.longOnly {
 			s.pairs = append(s.pairs, &podPair{testCase: shape, failure: "never compared"})
 		}
@@ -90,6 +96,12 @@ func TestFidelity(t *testing.T) {
 		t.Errorf("pod %s: %s", e.InvolvedObject.Name, e.Message)
 	}
 
+	if framework.InLab() {
+		s.expectAllDifferences(t)
+	}
+}
+
+func (s *suite) expectAllDifferences(t *testing.T) {
 	for _, diff := range knownDifferences() {
 		if !s.seen[diff] && diff != diffSandboxCondition { // depends on the order of the kubelet's last status updates
 			t.Errorf("difference %q was not observed: remove it from docs/reference/differences.md and knownDifferences()", diff)
@@ -158,7 +170,7 @@ func (s *suite) poll(ctx context.Context) (bool, error) {
 		return false, err
 	}
 
-	list, err := s.provider.CoreV1().Pods(metav1.NamespaceAll).List(ctx,
+	list, err := s.provider.CoreV1().Pods(s.twinNamespace).List(ctx,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin, ResourceVersion: "0"})
 	if err != nil {
 		return false, err

@@ -55,6 +55,13 @@ func getFixture(t testing.TB) *fixture {
 	return shared.Get(t)
 }
 
+// getPortableFixture is getFixture for a test that also runs on a user's clusters.
+func getPortableFixture(t testing.TB) *fixture {
+	t.Helper()
+	framework.SkipUnlessPair(t)
+	return shared.Get(t)
+}
+
 // createNamespace creates a namespace with offloading enabled, and the objects that the test pods refer to.
 func (f *fixture) createNamespace(t testing.TB, name string) {
 	t.Helper()

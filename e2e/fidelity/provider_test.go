@@ -22,8 +22,8 @@ import (
 // the same names in every namespace. An offloaded pod must read home's objects.
 func TestNameCollisions(t *testing.T) {
 	t.Parallel()
-	f := getFixture(t)
-	const ns = "taken"
+	f := getPortableFixture(t)
+	ns := framework.Namespace("taken")
 	f.createNamespace(t, ns)
 	remote := f.tenantNamespace(t, ns)
 
@@ -72,11 +72,9 @@ func (f *fixture) tenantNamespace(t *testing.T, ns string) (remote string) {
 // in the provider either.
 func TestReadinessGates(t *testing.T) {
 	t.Parallel()
-	f := getFixture(t)
-	const (
-		ns   = "gates"
-		gate = "example.com/in-service"
-	)
+	f := getPortableFixture(t)
+	const gate = "example.com/in-service"
+	ns := framework.Namespace("gates")
 	f.createNamespace(t, ns)
 
 	remote := f.tenantNamespace(t, ns)

@@ -20,7 +20,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-const statefulSetNamespace = "members"
+var statefulSetNamespace = framework.Namespace("members")
 
 // replicas is the size of each StatefulSet.
 const replicas = 2
@@ -29,7 +29,7 @@ const replicas = 2
 // their pods, deletes one of each, and resolves all of them by name from a pod in the same cluster.
 func TestStatefulSet(t *testing.T) {
 	t.Parallel() // mostly idle
-	f := getFixture(t)
+	f := getPortableFixture(t)
 	f.createNamespace(t, statefulSetNamespace)
 	headless := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "heads"}, Spec: corev1.ServiceSpec{
 		ClusterIP: corev1.ClusterIPNone, Selector: map[string]string{"app": "db"}, Ports: []corev1.ServicePort{{Port: 8080}},
@@ -163,8 +163,10 @@ func (f *fixture) expectedLookups(t *testing.T, side string) map[string]string {
 	t.Helper()
 	want := map[string]string{
 		"finds:heads": "yes",
-		"finds:" + replicaName(side, replicas) + ".heads":            noAnswer, // no such replica
 		"get:http://" + replicaName(side, 0) + ".heads:8080/healthz": "200 OK ok\\n",
+	}
+	if framework.InLab() { // elsewhere, the error depends on the upstream DNS server
+		want["finds:"+replicaName(side, replicas)+".heads"] = noAnswer // no such replica
 	}
 
 	for ordinal := range replicas {

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
 // view holds the user-visible properties of a pod, by name. Times, addresses and names that always differ are omitted
@@ -52,6 +54,10 @@ func viewOf(pod, twin *corev1.Pod) view {
 
 	for _, c := range s.EphemeralContainerStatuses {
 		v.addContainer("ephemeral "+c.Name, c)
+	}
+
+	if !framework.InLab() {
+		v.dropPlatformKeys()
 	}
 
 	replacer := placeholders(pod)

@@ -20,7 +20,6 @@ import (
 
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 const (
@@ -298,9 +297,9 @@ func (f *fixture) runPod(t *testing.T, ns, name, node string, volume corev1.Volu
 	t.Helper()
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever,
-		Tolerations:   []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
+		Tolerations:   framework.PeerTolerations(),
 		Containers: []corev1.Container{{
-			Name: "app", Image: appImage, ImagePullPolicy: corev1.PullNever, Args: append([]string{"see"}, args...),
+			Name: "app", Image: framework.AppImage(), ImagePullPolicy: framework.PullPolicy(), Args: append([]string{"see"}, args...),
 			VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}},
 		}},
 		Volumes: []corev1.Volume{{Name: "data", VolumeSource: volume}},

@@ -88,6 +88,7 @@ type Options struct {
 
 // ClusterPair is a pair of peered clusters. It is safe for concurrent use.
 type ClusterPair struct {
+	// Lab is nil on Existing clusters.
 	Lab *lab.Lab
 	// Home and Provider are admin clients for east and west.
 	Home, Provider kubernetes.Interface
@@ -95,8 +96,9 @@ type ClusterPair struct {
 	Node string
 
 	features
-	binDir string
-	shared bool // the pair belongs to another process
+	binDir   string
+	shared   bool                    // the pair belongs to another process
+	existing map[string]*rest.Config // of Existing clusters, by East and West
 
 	mu         sync.Mutex
 	namespaces []string // guarded by mu; created by CreateNamespace
@@ -110,9 +112,10 @@ func MissingPrerequisites() []string {
 	return realnode.Preflight()
 }
 
-// SkipUnlessRealNodes skips the test if real nodes cannot run here or -short is set.
+// SkipUnlessRealNodes skips the test if real nodes cannot run here, if -short is set, and on Existing clusters.
 func SkipUnlessRealNodes(t testing.TB) {
 	t.Helper()
+	SkipUnlessLab(t)
 	if testing.Short() {
 		t.Skip("starts real nodes")
 	}
@@ -124,6 +127,10 @@ func SkipUnlessRealNodes(t testing.TB) {
 // Start starts and peers both clusters, and waits until no node has the not-ready taint. The caller must call Down,
 // unless Start returns an error.
 func Start(ctx context.Context, o Options) (*ClusterPair, error) {
+	if !InLab() {
+		return attachExisting(ctx)
+	}
+
 	d, err := attachShared(ctx, o)
 	if d != nil || err != nil {
 		return d, err
@@ -168,6 +175,9 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 
 // Down tears down the lab. For the shared pair, it deletes the namespaces created by CreateNamespace and detaches.
 func (d *ClusterPair) Down(ctx context.Context) error {
+	if d.Lab == nil {
+		return nil // e2e/existing deletes the namespaces, also those of a test that was killed
+	}
 	if d.shared {
 		return d.releaseShared(ctx)
 	}

@@ -99,7 +99,7 @@ func (f *fixture) testDebug(t *testing.T) {
 
 	p.Spec.EphemeralContainers = append(p.Spec.EphemeralContainers, corev1.EphemeralContainer{
 		EphemeralContainerCommon: corev1.EphemeralContainerCommon{
-			Name: "debugger", Image: container("").Image, ImagePullPolicy: corev1.PullNever, Args: []string{"copy"}, Stdin: true,
+			Name: "debugger", Image: container("").Image, ImagePullPolicy: framework.PullPolicy(), Args: []string{"copy"}, Stdin: true,
 		},
 		TargetContainerName: "echo",
 	})

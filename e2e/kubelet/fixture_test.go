@@ -17,15 +17,12 @@ import (
 
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
-	"github.com/spillway-dev/spillway/e2e/lab/realnode"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-const (
-	namespace = "streams" // of all test pods, at home
-	// waitTimeout ends a wait or a stream that is stuck. It is not a latency assertion.
-	waitTimeout = 2 * time.Minute
-)
+// waitTimeout ends a wait or a stream that is stuck. It is not a latency assertion.
+const waitTimeout = 2 * time.Minute
+
+var namespace = framework.Namespace("streams") // of all test pods, at home
 
 // fixture is two peered clusters, with pods of east that run in west.
 type fixture struct {
@@ -39,26 +36,28 @@ type endpoint struct {
 	config    *rest.Config
 	kube      kubernetes.Interface
 	namespace string
-	context   string // in the lab's kubeconfig
+	context   string // in the kubeconfig
 }
 
 func (f *fixture) endpoints() []endpoint { return []endpoint{f.home, f.provider} }
 
 // TestKubelet runs the independent subtests in parallel, and the disruptive ones last.
 func TestKubelet(t *testing.T) {
-	framework.SkipUnlessRealNodes(t)
+	framework.SkipUnlessPair(t)
 	f := newFixture(t)
 	scaled := make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
-	go func() { scaled <- f.autoscale(ctx) }() // mostly waits for metrics
+	if framework.InLab() {
+		go func() { scaled <- f.autoscale(ctx) }() // mostly waits for metrics
+	}
 	t.Run("AtOnce", func(t *testing.T) {
 		for name, run := range map[string]func(*testing.T){
 			"Logs": f.testLogs, "Exec": f.testExec, "Attach": f.testAttach, "PortForward": f.testPortForward,
-			"Debug": f.testDebug, "Rights": f.testAuthorization, "Top": f.testTop, "Clients": f.testClientExit,
-			"Copy": f.testCopy, "LogStore": f.testLogStore,
-			"Prometheus": f.testPrometheus,
+			"Debug": f.testDebug, "Rights": labOnly(f.testAuthorization), "Top": labOnly(f.testTop), "Clients": labOnly(f.testClientExit),
+			"Copy": f.testCopy, "LogStore": labOnly(f.testLogStore),
+			"Prometheus": labOnly(f.testPrometheus),
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -68,16 +67,26 @@ func TestKubelet(t *testing.T) {
 	})
 
 	t.Run("ManyStreams", func(t *testing.T) { // each number must exceed leakTolerance
+		framework.SkipUnlessLab(t)
 		f.manyStreams(t, framework.ShortOrLong(40, numFollows), framework.ShortOrLong(20, numExecs))
 	})
 	t.Run("Autoscaler", func(t *testing.T) {
+		framework.SkipUnlessLab(t)
 		if err := <-scaled; err != nil {
 			t.Error(err)
 		}
 	})
 
-	t.Run("KilledDuringStreams", f.testKilled)
-	t.Run("Unreachable", f.testUnreachable)
+	t.Run("KilledDuringStreams", labOnly(f.testKilled))
+	t.Run("Unreachable", labOnly(f.testUnreachable))
+}
+
+// labOnly skips a subtest on a user's clusters.
+func labOnly(run func(*testing.T)) func(*testing.T) {
+	return func(t *testing.T) {
+		framework.SkipUnlessLab(t)
+		run(t)
+	}
 }
 
 func newFixture(t testing.TB) *fixture {
@@ -117,10 +126,10 @@ func (f *fixture) createPods(ctx context.Context) error {
 		return err
 	}
 
-	east := f.Lab.Cluster(framework.East).Config()
-	west := f.Lab.Cluster(framework.West).Config()
-	f.home = endpoint{"home", east, kubernetes.NewForConfigOrDie(east), namespace, framework.East}
-	f.provider = endpoint{"provider", west, kubernetes.NewForConfigOrDie(west), remote, framework.West}
+	east := f.Config(framework.East)
+	west := f.Config(framework.West)
+	f.home = endpoint{"home", east, kubernetes.NewForConfigOrDie(east), namespace, framework.KubeContext(framework.East)}
+	f.provider = endpoint{"provider", west, kubernetes.NewForConfigOrDie(west), remote, framework.KubeContext(framework.West)}
 
 	for _, p := range []*corev1.Pod{loggingPod(), toolPod(), serverPod(), restartingPod()} {
 		if err := f.waitForRunning(ctx, p.Name); err != nil {
@@ -150,7 +159,7 @@ func (f *fixture) waitForRunning(ctx context.Context, name string) error {
 
 // container returns a container that runs the lab's test app.
 func container(name string, args ...string) corev1.Container {
-	return corev1.Container{Name: name, Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: args}
+	return corev1.Container{Name: name, Image: framework.AppImage(), ImagePullPolicy: framework.PullPolicy(), Args: args}
 }
 
 func pod(name string, containers ...corev1.Container) *corev1.Pod {
@@ -162,7 +171,7 @@ func podSpec(containers ...corev1.Container) corev1.PodSpec {
 	return corev1.PodSpec{
 		Containers: containers, TerminationGracePeriodSeconds: &grace,
 		NodeSelector: framework.NodeSelector(framework.VirtualNode),
-		Tolerations:  []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
+		Tolerations:  framework.PeerTolerations(),
 	}
 }
 

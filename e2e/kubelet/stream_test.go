@@ -92,11 +92,16 @@ func (e endpoint) log(ctx context.Context, pod string, o *corev1.PodLogOptions) 
 // kubectl returns a kubectl command for the endpoint's cluster and namespace.
 func (f *fixture) kubectl(t *testing.T, e endpoint, args ...string) *exec.Cmd {
 	t.Helper()
+	args = append([]string{"--context", e.context, "-n", e.namespace}, args...)
+	if f.Lab == nil {
+		return exec.CommandContext(t.Context(), "kubectl", args...)
+	}
+
 	path, err := lab.Binary(t.Context(), "kubectl", os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), path, append([]string{"--context", e.context, "-n", e.namespace}, args...)...)
+	cmd := exec.CommandContext(t.Context(), path, args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+f.Lab.Kubeconfig())
 	return cmd
 }
