@@ -18,6 +18,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/e2e/framework"
+	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -29,7 +30,8 @@ const (
 // clusterPair is the user's two clusters.
 type clusterPair struct {
 	home, provider *cluster.Cluster
-	peer           string   // the name of home's Peering
+	peer           string // the name of home's Peering
+	pool           string
 	architectures  []string // of the nodes of both clusters
 }
 
@@ -56,7 +58,30 @@ func inspect(ctx context.Context, o options) (*clusterPair, error) {
 	}
 
 	peer, err := findPeering(ctx, home, provider)
-	return &clusterPair{home: home, provider: provider, peer: peer, architectures: sets.List(architectures)}, err
+	if err != nil {
+		return nil, err
+	}
+
+	pool, err := findPool(ctx, home, peer)
+	return &clusterPair{home: home, provider: provider, peer: peer, pool: pool, architectures: sets.List(architectures)}, err
+}
+
+// findPool returns a pool that has a node and takes ordinary pods. The scheduler would also choose pools that have
+// scaled to zero, and a new node takes longer than the scenarios wait.
+func findPool(ctx context.Context, home *cluster.Cluster, peer string) (string, error) {
+	nodes, err := cluster.VirtualNodes(ctx, home, peer)
+	if err != nil {
+		return "", err
+	}
+
+	repels := func(t corev1.Taint) bool { return t.Key != v1alpha1.TaintVirtualNode && t.Key != v1alpha1.TaintPool }
+	for _, node := range nodes {
+		info := nodepool.InfoOf(&node)
+		if (info == nil || info.Nodes > 0) && !slices.ContainsFunc(node.Spec.Taints, repels) {
+			return node.Labels[v1alpha1.LabelPool], nil
+		}
+	}
+	return "", fmt.Errorf("no pool of %s has a running node and a virtual node without further taints: see spillway status --context %s", peer, home.Context)
 }
 
 func findPeering(ctx context.Context, home, provider *cluster.Cluster) (string, error) {

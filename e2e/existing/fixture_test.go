@@ -31,7 +31,7 @@ const (
 )
 
 // fixture is a lab whose names differ from those of framework.Start. The pool "fixed" has the cloud's real nodes. The
-// pool "elastic" has a taint and no node, and grows.
+// pool "elastic" has no node, and grows.
 type fixture struct {
 	*lab.Lab
 	home, cloud *framework.ClusterClients

@@ -79,7 +79,7 @@ func (o options) execute() error {
 	}
 
 	id := rand.String(5)
-	run := framework.Existing{Home: o.home, Provider: o.provider, Peer: pair.peer, Prefix: namespacePrefix + id + "-"}
+	run := framework.Existing{Home: o.home, Provider: o.provider, Peer: pair.peer, Pool: pair.pool, Prefix: namespacePrefix + id + "-"}
 	run.Image, err = imageReference(o.registry, id)
 	if err != nil {
 		return err

@@ -160,6 +160,10 @@ func (s *suite) poll(ctx context.Context) (bool, error) {
 		return false, err
 	}
 
+	if err := checkImagePulls(found.Items); err != nil {
+		return false, err
+	}
+
 	byName := map[string]*corev1.Pod{}
 	for i := range found.Items {
 		byName[found.Items[i].Name] = &found.Items[i]

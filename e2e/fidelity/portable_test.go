@@ -3,10 +3,14 @@
 package fidelity
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
 )
 
 // portableCases names the test cases that also run on a user's clusters. Their results do not depend on the version of
@@ -26,6 +30,19 @@ func (v view) dropPlatformKeys() {
 	maps.DeleteFunc(v, func(key, _ string) bool {
 		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(key, part) })
 	})
+}
+
+// checkImagePulls reports a registry that a user's nodes cannot use, for which the test would wait until suiteTimeout.
+func checkImagePulls(pods []corev1.Pod) error {
+	for _, pod := range pods {
+		for _, c := range pod.Status.ContainerStatuses {
+			// The kubelet also backs off if many pods start at once, which passes.
+			if w := c.State.Waiting; w != nil && w.Reason == "ImagePullBackOff" && time.Since(pod.CreationTimestamp.Time) > time.Minute {
+				return fmt.Errorf("pod %s on %s: %s", pod.Name, pod.Spec.NodeName, w.Message)
+			}
+		}
+	}
+	return nil
 }
 
 func TestCases_PortableOnesExist(t *testing.T) {

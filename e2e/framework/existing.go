@@ -28,6 +28,7 @@ const (
 	homeEnv     = "SPILLWAY_EXISTING_HOME"
 	providerEnv = "SPILLWAY_EXISTING_PROVIDER"
 	peerEnv     = "SPILLWAY_EXISTING_PEER"
+	poolEnv     = "SPILLWAY_EXISTING_POOL"
 	imageEnv    = "SPILLWAY_EXISTING_IMAGE"
 	prefixEnv   = "SPILLWAY_EXISTING_PREFIX"
 )
@@ -37,13 +38,15 @@ const (
 type Existing struct {
 	Home, Provider string // kubeconfig contexts
 	Peer           string // the name of home's Peering
+	Pool           string // for pods that select the peer; empty if it has no pools
 	Image          string // of the test app
 	Prefix         string // of all namespaces of this run
 }
 
 // Environ returns the variables that make Start use the clusters.
 func (e Existing) Environ() []string {
-	return []string{homeEnv + "=" + e.Home, providerEnv + "=" + e.Provider, peerEnv + "=" + e.Peer, imageEnv + "=" + e.Image, prefixEnv + "=" + e.Prefix}
+	return []string{homeEnv + "=" + e.Home, providerEnv + "=" + e.Provider, peerEnv + "=" + e.Peer, poolEnv + "=" + e.Pool,
+		imageEnv + "=" + e.Image, prefixEnv + "=" + e.Prefix}
 }
 
 // InLab reports whether the scenarios run in a lab, and not on Existing clusters.

@@ -3,6 +3,7 @@
 package framework
 
 import (
+	"os"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -14,8 +15,13 @@ import (
 // its peer label.
 func NodeSelector(node string) map[string]string {
 	if node == VirtualNode {
-		return map[string]string{v1alpha1.LabelPeer: PeerName()}
+		selector := map[string]string{v1alpha1.LabelPeer: PeerName()}
+		if pool := os.Getenv(poolEnv); pool != "" {
+			selector[v1alpha1.LabelPool] = pool
+		}
+		return selector
 	}
+
 	if peer, virtual := strings.CutPrefix(node, "spillway-"); virtual {
 		return map[string]string{v1alpha1.LabelPeer: peer}
 	}
