@@ -16,6 +16,8 @@ import (
 
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+
+	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
 // Cluster is one running cluster of a Lab. It is safe for concurrent use.
@@ -29,6 +31,8 @@ type Cluster struct {
 	link   *Link
 	egress *egress // nil if the API server dials directly
 	audit  auditCounter
+	// stopLoadBalancers is nil outside the cloud.
+	stopLoadBalancers func()
 	// callOwner sends a request to the process that owns the lab. It is nil in the owner.
 	callOwner func(ctx context.Context, action string, request, response any) error
 
@@ -99,8 +103,11 @@ func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluste
 	c := &Cluster{lab: l, index: index, opts: opts, procs: map[string]*Proc{}, layout: layout{
 		pki: pki{dir: dir}, name: opts.Name, dir: dir, audit: l.opts.Audit, podGroups: opts.PodGroups,
 		podCIDR: opts.PodCIDR, serviceCIDR: opts.ServiceCIDR, advertise: address, egress: l.opts.InCluster && !opts.light,
-		light: opts.light,
+		light: opts.light, cloud: opts.Site == realnode.Cloud,
 	}}
+	if opts.Site != "" {
+		c.layout.advertise = l.real.plan.Clusters[index].AdvertiseAddress().String()
+	}
 
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return c, fmt.Errorf("create directory of cluster %s: %w", opts.Name, err)
@@ -161,6 +168,10 @@ func (c *Cluster) writeFiles() error {
 	c.ca = ca
 	hosts := []string{c.layout.port.ip, "127.0.0.1", "localhost", firstAddress(c.opts.ServiceCIDR),
 		"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}
+	if c.opts.Site == realnode.OnPremises {
+		hosts = append(hosts, c.layout.advertise)
+	}
+
 	_, serviceAccountKey, err := newKey()
 	if err != nil {
 		return err
@@ -350,6 +361,9 @@ func failedChecks(answer []byte) string {
 
 // close releases the proxies and ports that the owner's process holds.
 func (c *Cluster) close() {
+	if c.stopLoadBalancers != nil {
+		c.stopLoadBalancers()
+	}
 	if c.link != nil {
 		c.link.close()
 	}

@@ -34,6 +34,7 @@ type layout struct {
 	audit       bool
 	podGroups   bool
 	light       bool
+	cloud       bool // the site is realnode.Cloud
 	egress      bool // the API server reaches the cluster through egressSocket
 }
 
@@ -64,6 +65,8 @@ func (l layout) etcdArgs() []string {
 	}
 }
 
+const tokenIssuer = "https://kubernetes.default.svc.cluster.local"
+
 // apiServerArgs uses the same settings for every cluster, so that measurements are comparable.
 func (l layout) apiServerArgs() []string {
 	args := []string{
@@ -78,7 +81,7 @@ func (l layout) apiServerArgs() []string {
 		"--kubelet-client-certificate=" + l.cert("kubelet-client"),
 		"--kubelet-client-key=" + l.key("kubelet-client"),
 		"--kubelet-preferred-address-types=InternalIP,Hostname",
-		"--service-account-issuer=https://kubernetes.default.svc.cluster.local",
+		"--service-account-issuer=" + tokenIssuer,
 		"--service-account-key-file=" + l.key("service-account"),
 		"--service-account-signing-key-file=" + l.key("service-account"),
 		"--requestheader-client-ca-file=" + l.cert("front-proxy-ca"),
@@ -105,6 +108,9 @@ func (l layout) apiServerArgs() []string {
 
 	if l.podGroups {
 		args = append(args, podGroupsGate, "--runtime-config=scheduling.k8s.io/v1beta1=true")
+	}
+	if l.cloud {
+		args = append(args, "--api-audiences="+tokenIssuer+","+CloudAudience)
 	}
 	if l.light {
 		args = append(args, "--enable-priority-and-fairness=false")

@@ -58,5 +58,9 @@ func (l layout) writeKwokConfig() error {
 		b.Write(data)
 	}
 
-	return os.WriteFile(l.file("kwok.yaml"), b.Bytes(), 0o600)
+	config := b.String()
+	if l.cloud {
+		config = withVPCAddresses(config)
+	}
+	return os.WriteFile(l.file("kwok.yaml"), []byte(config), 0o600)
 }

@@ -139,6 +139,9 @@ func (l *Lab) up(ctx context.Context) error {
 		if err := c.waitForStorage(ctx); err != nil {
 			return err
 		}
+		if err := c.startCloud(ctx); err != nil {
+			return err
+		}
 	}
 
 	l.progress("lab %s: ready after %.1f s", l.Name(), time.Since(l.startedAt).Seconds())

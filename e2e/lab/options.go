@@ -66,6 +66,10 @@ type ClusterOptions struct {
 	// realnode.Bridge. With Blocks, Pools and Flat pods have addresses that are
 	// not in their node's podCIDR.
 	Network realnode.Network
+	// Site puts the real nodes in a private network, and needs Options.InCluster. With realnode.Cloud, the cluster also
+	// has UDP load balancers, a mutating policy and CloudAudience. Karpenter's nodes are then small and in the VPC, and
+	// the only StorageClass is gp2.
+	Site realnode.Site
 	// Policies enables NetworkPolicy enforcement on the real nodes. Without it, policies are not enforced.
 	Policies bool
 	// Storage installs a CSI driver for the real nodes, with the StorageClasses
@@ -148,6 +152,9 @@ func (o Options) withDefaults() (Options, error) {
 	for i, c := range o.Clusters {
 		c, err := c.withDefaults(i)
 		if err != nil {
+			return o, err
+		}
+		if c, err = c.withSiteDefaults(o.InCluster); err != nil {
 			return o, err
 		}
 		if seen[c.Name] {

@@ -89,7 +89,7 @@ func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*r
 
 	for _, c := range o.Clusters {
 		r.config.Clusters = append(r.config.Clusters, realnode.Cluster{
-			Name: c.Name, Nodes: make([]realnode.Node, c.Real),
+			Name: c.Name, Nodes: c.realNodes(), Site: c.Site,
 			PodCIDR: netip.MustParsePrefix(c.PodCIDR), ServiceCIDR: netip.MustParsePrefix(c.ServiceCIDR),
 			Network: c.Network, Policies: c.Policies, Storage: c.Storage, KubeProxy: c.KubeProxy, Release: c.Kubernetes,
 			StatusInterval: c.StatusInterval,

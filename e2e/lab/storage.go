@@ -39,12 +39,14 @@ const (
 	CSIResizer     = "csi-resizer"
 )
 
-const storageObjects = `apiVersion: storage.k8s.io/v1
+const storageDriverObject = `apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata: {name: ` + StorageDriver + `}
 spec: {attachRequired: true, fsGroupPolicy: ReadWriteOnceWithFSType}
 ---
-apiVersion: storage.k8s.io/v1
+`
+
+const storageClasses = `apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: ` + ClassDisk + `, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
 provisioner: ` + StorageDriver + `
@@ -83,7 +85,12 @@ func (c *Cluster) startStorage(ctx context.Context) error {
 	if !c.opts.Storage {
 		return nil
 	}
-	if err := c.Apply(ctx, []byte(storageObjects)); err != nil {
+
+	classes := storageClasses
+	if c.opts.Site == realnode.Cloud {
+		classes = cloudClasses
+	}
+	if err := c.Apply(ctx, []byte(storageDriverObject+classes)); err != nil {
 		return err
 	}
 	if err := c.writeUserKubeconfig(realnode.CSIDriver, subject{name: realnode.CSIDriver, groups: []string{adminGroup}}); err != nil {

@@ -47,6 +47,10 @@ func createObjects(ctx context.Context, client kubernetes.Interface, c Cluster, 
 
 	for j, n := range plan.Nodes {
 		node := nodeObject(c.Nodes[j], n)
+		if plan.Site == Cloud { // EKS allocates none
+			node.Spec.PodCIDR = ""
+			node.Spec.PodCIDRs = nil
+		}
 		if plan.Network == Flannel { // Flannel crashes on a node without annotations; kubeadm sets this one
 			node.Annotations = map[string]string{"kubeadm.alpha.kubernetes.io/cri-socket": "unix://" + criSocket}
 		}

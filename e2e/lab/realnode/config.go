@@ -122,7 +122,7 @@ tlsPrivateKeyFile: %[9]s
 volumePluginDir: /var/lib/kubelet/volume-plugins
 `, n.Addr, nodePath("pki/ca.crt"), c.DNS, clusterDomain, criSocket, maxPods, n.PodCIDR, nodePath("pki/serving.crt"),
 		nodePath("pki/serving.key"),
-		SyncFrequency, evictionThreshold) + status
+		SyncFrequency, evictionThreshold) + status + c.reservedCPUs()
 }
 
 // proxyConfig returns kube-proxy's configuration. It leaves the host-wide conntrack limits unchanged, and syncs

@@ -19,7 +19,7 @@
 //	(API servers)             └─ br-1 ── west-real-1, west-real-2
 //
 // The router has routes to node addresses but not to pod CIDRs. A cluster's [Network] determines how pod IPs are
-// allocated. Only IPv4 is supported.
+// allocated, and its [Site] whether the nodes are private. Only IPv4 is supported.
 //
 //suite:needs cores=0.6 memory=3GiB takes=3m15s
 package realnode

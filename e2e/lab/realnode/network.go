@@ -3,6 +3,7 @@
 package realnode
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -107,18 +108,28 @@ func connectRouter(plan Plan, router int) error {
 	}
 
 	for _, c := range plan.Clusters {
-		bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: c.Bridge}}
-		if err := h.LinkAdd(bridge); err != nil {
-			return fmt.Errorf("create bridge %s: %w", c.Bridge, err)
-		}
-		if err := configureLink(h, c.Bridge, c.NodeCIDR.Bits(), c.Gateway); err != nil {
+		if err := createBridge(h, c); err != nil {
 			return err
 		}
-		if err := replaceRoute(host, plan.Uplink, c.NodeCIDR, plan.RouterAddr); err != nil {
+		if err := replaceRoute(host, plan.Uplink, cmp.Or(c.Public, c.NodeCIDR), plan.RouterAddr); err != nil {
 			return err
 		}
 	}
 
+	return nil
+}
+
+func createBridge(router *netlink.Handle, c ClusterPlan) error {
+	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: c.Bridge}}
+	if err := router.LinkAdd(bridge); err != nil {
+		return fmt.Errorf("create bridge %s: %w", c.Bridge, err)
+	}
+
+	for _, p := range c.subnets() {
+		if err := configureLink(router, c.Bridge, p.Bits(), nthAddr(p, 1)); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -170,16 +181,17 @@ func connectNode(attachment nodeAttachment, pid int) error {
 	}
 	defer h.Close()
 
-	if err := configureLink(h, nodeDevice, c.NodeCIDR.Bits(), n.Addr); err != nil {
+	nodeSubnet, gateway := c.subnetOf(n)
+	if err := configureLink(h, nodeDevice, nodeSubnet.Bits(), n.Addr); err != nil {
 		return err
 	}
-	if err := replaceRoute(h, nodeDevice, netip.PrefixFrom(netip.IPv4Unspecified(), 0), c.Gateway); err != nil {
+	if err := replaceRoute(h, nodeDevice, netip.PrefixFrom(netip.IPv4Unspecified(), 0), gateway); err != nil {
 		return err
 	}
 
 	switch c.Network {
 	case Flat:
-		return addPolicyRules(h, c, n)
+		return addPolicyRules(h, n, gateway)
 	case Flannel: // Flannel installs its own routes
 		return nil
 	}

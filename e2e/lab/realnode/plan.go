@@ -32,6 +32,8 @@ type Cluster struct {
 	Nodes []Node
 	// PodCIDR and ServiceCIDR must be IPv4. They may overlap with those of other clusters.
 	PodCIDR, ServiceCIDR netip.Prefix
+	// Site, if set, puts the nodes in a private network.
+	Site Site
 	// Network defaults to Bridge.
 	Network Network
 	// Policies makes the nodes enforce NetworkPolicies.
@@ -80,6 +82,9 @@ type ClusterPlan struct {
 	Bridge   string
 	Gateway  netip.Addr
 	NodeCIDR netip.Prefix
+	// With a Site, NodeCIDR is private, and Public contains the addresses of its NAT and its load balancers.
+	Site   Site         `json:",omitzero"`
+	Public netip.Prefix `json:",omitzero"`
 
 	PodCIDR, ServiceCIDR netip.Prefix
 	Network              Network
@@ -156,6 +161,10 @@ func NewPlan(cfg Config, used []netip.Prefix) (Plan, error) {
 		if err != nil {
 			return Plan{}, err
 		}
+		if c.Site != "" {
+			cp.moveToSite(c.Site)
+		}
+
 		cp.APIServer = nthAddr(transfer, 2+i)
 		plan.Clusters = append(plan.Clusters, cp)
 	}
@@ -240,7 +249,7 @@ func (cfg Config) validate() error {
 		}
 	}
 
-	return nil
+	return cfg.validateSites()
 }
 
 // findNode returns the cluster index and the node index of the named node.

@@ -39,16 +39,16 @@ const (
 )
 
 // addPolicyRules routes traffic from pods through the node's gateway, even if the destination is on the same subnet.
-func addPolicyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
+func addPolicyRules(h *netlink.Handle, n NodePlan, gateway netip.Addr) error {
 	link, err := h.LinkByName(nodeDevice)
 	if err != nil {
 		return fmt.Errorf("find device %s: %w", nodeDevice, err)
 	}
 
 	all := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
-	defaultRoute := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: prefixToIPNet(all), Gw: c.Gateway.AsSlice(), Table: podTable}
+	defaultRoute := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: prefixToIPNet(all), Gw: gateway.AsSlice(), Table: podTable}
 	if err := h.RouteReplace(defaultRoute); err != nil {
-		return fmt.Errorf("route packets of pods via %s: %w", c.Gateway, err)
+		return fmt.Errorf("route packets of pods via %s: %w", gateway, err)
 	}
 
 	rule := func(priority, table int) *netlink.Rule {

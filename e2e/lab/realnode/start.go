@@ -116,6 +116,15 @@ func startRouter(ctx context.Context, cfg Config, plan Plan, nodeInit string) er
 	if err := connectRouter(plan, router.pid); err != nil {
 		return err
 	}
+
+	for _, c := range plan.Clusters {
+		if c.Site == "" {
+			continue
+		}
+		if err := loadRouterRules(ctx, router.pid, siteRules(c)); err != nil {
+			return err
+		}
+	}
 	return router.send(nodespec.PhaseNetwork)
 }
 
@@ -300,6 +309,15 @@ func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (
 		spec.Mounts[volumesInNode] = volumes
 	}
 
+	if n.Addr == c.AdvertiseAddress() {
+		relay, err := apiRelay(c, plane.Config())
+		if err != nil {
+			return nil, err
+		}
+		spec.Mounts[helpersInNode] = s.programs.helperDir
+		spec.Components = append(spec.Components, relay)
+	}
+
 	return boot(ctx, s.programs.nodeInit(), spec, nodeAttachment{cluster: c, node: n, router: s.router})
 }
 
@@ -398,6 +416,20 @@ func serverURL(c ClusterPlan, admin *rest.Config) (string, error) {
 		return "", fmt.Errorf("address of the API server of %s: %q has no port", c.Name, admin.Host)
 	}
 	return "https://" + net.JoinHostPort(c.APIServer.String(), port), nil
+}
+
+// apiRelay returns the component that listens for the API server at its advertised address. To the cluster's network, it
+// is an API server on that node.
+func apiRelay(c ClusterPlan, admin *rest.Config) (nodespec.Component, error) {
+	u, err := url.Parse(admin.Host)
+	if err != nil {
+		return nodespec.Component{}, fmt.Errorf("address of the API server of %s: %w", c.Name, err)
+	}
+
+	return nodespec.Component{Name: "api-relay", After: nodespec.PhaseAPI, Args: []string{
+		filepath.Join(helpersInNode, "nodeinit"), "relay",
+		net.JoinHostPort(c.AdvertiseAddress().String(), u.Port()), net.JoinHostPort(c.APIServer.String(), u.Port()),
+	}}, nil
 }
 
 func machineID(dir string) string {

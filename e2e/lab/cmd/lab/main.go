@@ -71,7 +71,7 @@ func newRootCommand() *cobra.Command {
 	root.PersistentFlags().StringVar(&c.lab, "lab", "", "name of the lab (default: the only lab)")
 	root.AddCommand(upCommand(), serveCommand(), downCommand(&c), statusCommand(&c), buildCommand(),
 		cutCommand(&c), slowCommand(&c), restoreCommand(&c), killCommand(&c), restartCommand(&c),
-		requestsCommand(&c), kubectlCommand(), mirrorCommand())
+		allowCommand(&c), requestsCommand(&c), kubectlCommand(), mirrorCommand())
 	return root
 }
 

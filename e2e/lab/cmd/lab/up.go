@@ -53,6 +53,7 @@ type upOptions struct {
 	spillway  bool
 	tunnel    bool
 	inCluster bool
+	cloud     bool
 }
 
 func upCommand() *cobra.Command {
@@ -67,9 +68,16 @@ func upCommand() *cobra.Command {
   sudo lab up --nodes 0 --real 2                 # real nodes: pods are processes
   sudo lab up --nodes 0 --real 2 --network blocks,flat   # pods of east have addresses as with Calico, those of west as on EKS
   lab up --kubernetes 1.34,1.37                  # east is older than west
-  sudo lab up --real 2 --spillway --in-cluster   # and Spillway runs in pods, as users install it`,
+  sudo lab up --real 2 --spillway --in-cluster   # and Spillway runs in pods, as users install it
+  sudo lab up --cloud                            # home behind NAT, and a cloud with private nodes`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.cloud {
+				var err error
+				if o, err = o.withCloudDefaults(cmd.Flags().Changed); err != nil {
+					return err
+				}
+			}
 			if o.inCluster && o.spillway && !cmd.Flags().Changed("nodes") {
 				o.nodes = 0
 			}
@@ -112,6 +120,9 @@ func upCommand() *cobra.Command {
 		"with --spillway: make real nodes gateways, with an agent on each, so that pods of peered clusters reach each other")
 	f.BoolVar(&o.inCluster, "in-cluster", false,
 		"real nodes have the image of spillwayd from this checkout, and API servers reach pods; with --spillway it is installed there, with agents on the nodes")
+	f.BoolVar(&o.cloud, "cloud", false,
+		"imitate a first installation: home is behind NAT, and cloud has private nodes in a VPC, a filter between them and UDP load balancers.\n"+
+			"It implies --in-cluster --nodes 0 --real 2 --storage --karpenter=cloud; home has one real node less")
 	return cmd
 }
 
@@ -129,6 +140,8 @@ func (o upOptions) validate(isRoot bool) error {
 	networks := len(o.networks)
 	versions := len(o.versions)
 	switch {
+	case o.cloud && !hasRealNodes:
+		return errors.New("--cloud needs real nodes: run as root")
 	case o.inCluster && !hasRealNodes:
 		return errors.New("--in-cluster needs real nodes: run as root, with --real 1 or more")
 	case o.database && !hasRealNodes:
@@ -187,6 +200,9 @@ func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 		opts.Clusters = append(opts.Clusters, c)
 	}
 
+	if o.cloud {
+		placeInSites(opts.Clusters)
+	}
 	return opts, warning, nil
 }
 

@@ -28,9 +28,13 @@ func dial(caller net.Conn, address string) {
 		return
 	}
 
+	copyBothWays(caller, upstream)
+}
+
+func copyBothWays(a, b net.Conn) {
 	var wg sync.WaitGroup
-	wg.Go(func() { copyAndCloseWrite(upstream, caller) })
-	copyAndCloseWrite(caller, upstream)
+	wg.Go(func() { copyAndCloseWrite(b, a) })
+	copyAndCloseWrite(a, b)
 	wg.Wait()
 }
 

@@ -4,6 +4,7 @@
 //
 //	nodeinit launch SPEC   joins the node's cgroups, starts "nodeinit init SPEC" in new namespaces, prints its PID and exits
 //	nodeinit init SPEC     sets up the node and supervises its components
+//	nodeinit relay FROM TO forwards TCP connections, as a component
 //
 // Killing the init process removes the node: the kernel kills every process in its PID namespace and releases its
 // mounts and devices.
@@ -30,6 +31,9 @@ func main() {
 }
 
 func run(args []string) error {
+	if len(args) == 3 && args[0] == "relay" {
+		return relay(args[1], args[2])
+	}
 	if len(args) != 2 {
 		return fmt.Errorf("usage: nodeinit launch|init SPEC")
 	}
