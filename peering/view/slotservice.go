@@ -18,8 +18,8 @@ import (
 )
 
 // SlotServiceName returns the name of the Service, in the system namespace, that exposes a slot whose gateways peers
-// cannot reach directly. The administrator creates it with type LoadBalancer or NodePort, no selector, a port named udp
-// and, for TLS, one named tls.
+// cannot reach directly. The chart or the administrator creates it with type LoadBalancer or NodePort, no selector, a
+// port named udp and, for TLS, one named tls.
 func SlotServiceName(slot int) string { return v1alpha1.GatewayPrefix + strconv.Itoa(slot) }
 
 // EnsureSlotEndpoint makes this node the only endpoint of a slot's Service, because packets must reach only the slot's
@@ -35,18 +35,19 @@ func (v *View) EnsureSlotEndpoint(ctx context.Context, slot int, addr netip.Addr
 	}
 
 	slices := v.cfg.Client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace)
-	if old, err := slices.Get(ctx, name, metav1.GetOptions{}); err == nil && isSliceUpToDate(old, addr, port, service) {
+	if old, err := slices.Get(ctx, name, metav1.GetOptions{}); err == nil && isSliceUpToDate(old, v.cfg.Node, addr, port, service) {
 		return true, nil
 	}
-	if _, err := slices.Apply(ctx, slotEndpointSlice(service, addr, port),
+	if _, err := slices.Apply(ctx, slotEndpointSlice(service, v.cfg.Node, addr, port),
 		metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}); err != nil {
 		return true, fmt.Errorf("apply EndpointSlice %s: %w", name, err)
 	}
 	return true, nil
 }
 
-// slotEndpointSlice returns the desired EndpointSlice of a slot's Service.
-func slotEndpointSlice(service *corev1.Service, addr netip.Addr, port uint16) *applydiscoveryv1.EndpointSliceApplyConfiguration {
+// slotEndpointSlice returns the desired EndpointSlice of a slot's Service. Without the node's name, kube-proxy would drop
+// all packets of a Service with externalTrafficPolicy Local.
+func slotEndpointSlice(service *corev1.Service, node string, addr netip.Addr, port uint16) *applydiscoveryv1.EndpointSliceApplyConfiguration {
 	family := discoveryv1.AddressTypeIPv4
 	if addr.Is6() {
 		family = discoveryv1.AddressTypeIPv6
@@ -54,7 +55,7 @@ func slotEndpointSlice(service *corev1.Service, addr netip.Addr, port uint16) *a
 
 	slice := applydiscoveryv1.EndpointSlice(service.Name, service.Namespace).WithAddressType(family).
 		WithLabels(map[string]string{discoveryv1.LabelServiceName: service.Name, discoveryv1.LabelManagedBy: v1alpha1.FieldManager}).
-		WithEndpoints(applydiscoveryv1.Endpoint().WithAddresses(addr.String()).
+		WithEndpoints(applydiscoveryv1.Endpoint().WithAddresses(addr.String()).WithNodeName(node).
 			WithConditions(applydiscoveryv1.EndpointConditions().WithReady(true)))
 	for _, p := range service.Spec.Ports {
 		slice.WithPorts(applydiscoveryv1.EndpointPort().WithName(p.Name).WithProtocol(p.Protocol).WithPort(int32(port)))
@@ -62,9 +63,12 @@ func slotEndpointSlice(service *corev1.Service, addr netip.Addr, port uint16) *a
 	return slice
 }
 
-func isSliceUpToDate(slice *discoveryv1.EndpointSlice, addr netip.Addr, port uint16, service *corev1.Service) bool {
+func isSliceUpToDate(slice *discoveryv1.EndpointSlice, node string, addr netip.Addr, port uint16, service *corev1.Service) bool {
 	if len(slice.Endpoints) != 1 || len(slice.Endpoints[0].Addresses) != 1 || slice.Endpoints[0].Addresses[0] != addr.String() ||
 		len(slice.Ports) != len(service.Spec.Ports) {
+		return false
+	}
+	if ptr.Deref(slice.Endpoints[0].NodeName, "") != node {
 		return false
 	}
 

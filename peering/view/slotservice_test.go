@@ -32,7 +32,7 @@ func TestEnsureSlotEndpoint(t *testing.T) {
 		}
 		slice, err := client.DiscoveryV1().EndpointSlices(v1alpha1.SystemNamespace).Get(t.Context(), SlotServiceName(0),
 			metav1.GetOptions{})
-		if err != nil || !isSliceUpToDate(slice, netip.MustParseAddr(node), 51820, service) ||
+		if err != nil || !isSliceUpToDate(slice, "worker-1", netip.MustParseAddr(node), 51820, service) ||
 			slice.Labels[discoveryv1.LabelServiceName] != SlotServiceName(0) {
 			t.Errorf("the slice does not point to %s: %v %+v", node, err, slice)
 		}
@@ -43,8 +43,14 @@ func TestEnsureSlotEndpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	unnamed := slice.DeepCopy()
+	unnamed.Endpoints[0].NodeName = nil
+	if isSliceUpToDate(unnamed, "worker-1", netip.MustParseAddr("192.0.2.2"), 51820, service) {
+		t.Error("the slice of an older agent counts as up to date without a nodeName")
+	}
+
 	service.Spec.Ports[0].Protocol = corev1.ProtocolTCP
-	if isSliceUpToDate(slice, netip.MustParseAddr("192.0.2.2"), 51820, service) {
+	if isSliceUpToDate(slice, "worker-1", netip.MustParseAddr("192.0.2.2"), 51820, service) {
 		t.Error("the slice counts as up to date after the Service's protocol changed")
 	}
 
