@@ -2581,10 +2581,11 @@ spec:
       expression: >-
         [namespaceObject.metadata.?annotations[?'spillway.dev/node-selector'].orValue(''), variables.pooled ? variables.pool[2] : '']
         .filter(s, s != '').join(',')
+    # GKE Autopilot adds a toleration for amd64 to every pod, before this policy sees it.
     - name: taints
       expression: >-
         namespaceObject.metadata.?annotations[?'spillway.dev/tolerable-taints'].orValue('').split(',') +
-        (variables.pooled ? variables.pool[3] : '').split(',')
+        (variables.pooled ? variables.pool[3] : '').split(',') + ['kubernetes.io/arch=amd64']
     - name: grace
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/max-grace-period-seconds'].orValue('')
     # Node health taints may always be tolerated, because Kubernetes adds these tolerations itself.
@@ -2592,6 +2593,13 @@ spec:
       expression: "['node.kubernetes.io/not-ready', 'node.kubernetes.io/unreachable', 'node.kubernetes.io/memory-pressure']"
     - name: before
       expression: "variables.created ? [] : oldObject.spec.?tolerations.orValue([])"
+    - name: refusedTolerations
+      expression: >-
+        object.spec.?tolerations.orValue([]).filter(t, !(t in variables.before || t.?key.orValue('') != '' && (
+        t.key in variables.unwell || t.key in variables.taints ||
+        t.?operator.orValue('Equal') == 'Equal' && (t.key + '=' + t.?value.orValue('')) in variables.taints)))
+    - name: audiences
+      expression: namespaceObject.metadata.?annotations[?'spillway.dev/api-audiences'].orValue('').split(' ')
   validations:
     - expression: "!variables.created || size(variables.pools) == 0 || variables.pooled"
       message: a tenant's pod must be in a pool that the provider offers (share.pools)
@@ -2614,11 +2622,11 @@ spec:
     # devices would not count towards a pool.
     - expression: "!variables.created || !variables.pooled || size(object.spec.?resourceClaims.orValue([])) == 0"
       message: a tenant's pod in a pool must not have resourceClaims (request devices as an extended resource of the pool)
-    - expression: >-
-        object.spec.?tolerations.orValue([]).all(t, t in variables.before || t.?key.orValue('') != '' && (
-        t.key in variables.unwell || t.key in variables.taints ||
-        t.?operator.orValue('Equal') == 'Equal' && (t.key + '=' + t.?value.orValue('')) in variables.taints))
+    - expression: size(variables.refusedTolerations) == 0
       message: a tenant's pod may only tolerate taints that the provider allows (share.tolerableTaints)
+      messageExpression: >-
+        "a tenant's pod may only tolerate taints that the provider allows (share.tolerableTaints), but it tolerates " +
+        variables.refusedTolerations.map(t, string(t.?key.orValue('every taint'))).join(', ')
     # hostPath volumes are left to the Pod Security level.
     - expression: >-
         !variables.created || namespaceObject.metadata.?annotations[?'spillway.dev/volumes'].orValue('') != 'Portable' ||
@@ -2630,7 +2638,7 @@ spec:
     - expression: >-
         !variables.created || object.spec.?volumes.orValue([]).all(v, !has(v.projected) || v.projected.?sources.orValue(null) == null ||
         v.projected.sources.all(s, !has(s.serviceAccountToken) || s.serviceAccountToken.?audience.orValue('') != '' &&
-        !s.serviceAccountToken.audience.contains('kubernetes.default')))
+        !s.serviceAccountToken.audience.contains('kubernetes.default') && !(s.serviceAccountToken.audience in variables.audiences)))
       message: a tenant's pod must have no token for this cluster's API server (set automountServiceAccountToken to false)
     - expression: >-
         !variables.created || variables.grace == '' ||

@@ -18,7 +18,7 @@ import (
 type podAdmissionParams struct {
 	enforced                    bool
 	class, nodes, taints, grace string // in annotation format; empty omits the annotation
-	volumes, pools              string
+	volumes, pools, audiences   string
 }
 
 // podTerms returns the terms that the consumer must apply to its twins. The PriorityClass and node selector are those of
@@ -41,7 +41,7 @@ func (t Tenant) podAdmissionParams() podAdmissionParams {
 
 	params := podAdmissionParams{
 		enforced: true, class: t.priorityClass, nodes: formatSelector(t.share.NodeSelector),
-		taints: joinSorted(t.share.TolerableTaints), pools: t.poolsAnnotation(),
+		taints: joinSorted(t.share.TolerableTaints), pools: t.poolsAnnotation(), audiences: t.audiences,
 	}
 	if t.volumes == v1alpha1.TenantVolumesPortable {
 		params.volumes = string(t.volumes)
@@ -64,6 +64,7 @@ func (params podAdmissionParams) addTo(labels, annotations map[string]string) {
 		v1alpha1.AnnotationPriorityClass: params.class, v1alpha1.AnnotationNodeSelector: params.nodes,
 		v1alpha1.AnnotationTolerableTaints: params.taints, v1alpha1.AnnotationMaxGrace: params.grace,
 		v1alpha1.AnnotationVolumes: params.volumes, v1alpha1.AnnotationPools: params.pools,
+		v1alpha1.AnnotationAudiences: params.audiences,
 	} {
 		if value != "" {
 			annotations[key] = value
@@ -110,6 +111,8 @@ type termsState struct {
 
 // updateTerms is resolveTerms for a tenant that may have pools.
 func (t *Tenants) updateTerms(ctx context.Context, want *Tenant, state *State, status *v1alpha1.PeeringStatus, now time.Time) error {
+	want.audiences = t.audiences
+
 	terms := &state.terms
 	if !terms.retryAt.IsZero() && !now.Before(terms.retryAt) {
 		terms.classes = nil

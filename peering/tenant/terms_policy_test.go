@@ -16,6 +16,7 @@ import (
 func withAllTerms(want *Tenant) {
 	want.priorityClass = "spillway-tenant"
 	want.enforced = true
+	want.audiences = "https://issuer.example rke2"
 	want.volumes = v1alpha1.TenantVolumesPortable
 	want.share = v1alpha1.Share{
 		NodeSelector: map[string]string{"pool": "lend", "zone": ""}, MaxGracePeriodSeconds: ptr.To[int64](60),
@@ -105,6 +106,13 @@ func TestPolicies_Pods(t *testing.T) {
 		"an empty projected volume":  {withVolumes(corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{}}), ""},
 		"a token of a sidecar":       {withToken("istio-ca"), ""},
 		"one taint too many":         {withTolerations(anyValue("guests"), anyValue("node-role.kubernetes.io/control-plane")), wrongTaint},
+
+		"the API server's issuer":          {withToken("https://issuer.example"), wrongToken},
+		"the API server's second audience": {withToken("rke2"), wrongToken},
+		"Autopilot's toleration": {withTolerations(corev1.Toleration{Key: corev1.LabelArchStable,
+			Operator: corev1.TolerationOpEqual, Value: "amd64", Effect: corev1.TaintEffectNoSchedule}), ""},
+		"every architecture": {withTolerations(anyValue("guests"), anyValue(corev1.LabelArchStable), anyValue("")),
+			"but it tolerates kubernetes.io/arch, every taint"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pod := compliantPod(row.change)

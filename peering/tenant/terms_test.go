@@ -55,7 +55,7 @@ func TestTenant_PodAdmissionParams(t *testing.T) {
 			"spillway.dev/terms": "enforced", "spillway.dev/priority-class": "spillway-tenant",
 			"spillway.dev/node-selector":    "pool=lend,zone=",
 			"spillway.dev/tolerable-taints": "dedicated=tenants,guests", "spillway.dev/max-grace-period-seconds": "60",
-			"spillway.dev/volumes": "Portable",
+			"spillway.dev/volumes": "Portable", "spillway.dev/api-audiences": "https://issuer.example rke2",
 		}},
 		"enforced, without terms": {func(want *Tenant) { want.enforced = true }, map[string]string{"spillway.dev/terms": "enforced"}},
 	} {
