@@ -30,6 +30,7 @@ func (c lookupClient) GetClientFor(apiVersion, kind string) (dynamic.Namespaceab
 		"Deployment":    appsv1.SchemeGroupVersion.WithResource("deployments"),
 		"DaemonSet":     appsv1.SchemeGroupVersion.WithResource("daemonsets"),
 		"Namespace":     corev1.SchemeGroupVersion.WithResource("namespaces"),
+		"Service":       corev1.SchemeGroupVersion.WithResource("services"),
 
 		"ClusterRoleBinding": rbacv1.SchemeGroupVersion.WithResource("clusterrolebindings"),
 	}
@@ -37,7 +38,7 @@ func (c lookupClient) GetClientFor(apiVersion, kind string) (dynamic.Namespaceab
 	if !known || r.GroupVersion().String() != apiVersion {
 		return nil, false, fmt.Errorf("unexpected lookup of %s %s", apiVersion, kind)
 	}
-	return c.client.Resource(r), kind == "DaemonSet" || kind == "Deployment", nil
+	return c.client.Resource(r), kind == "DaemonSet" || kind == "Deployment" || kind == "Service", nil
 }
 
 // renderInCluster renders the chart as Helm does in a cluster that contains the live objects.

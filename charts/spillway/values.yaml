@@ -90,6 +90,18 @@ network:
   port: 0
   # UDP and TCP port of the gossip protocol with which agents detect failures. All nodes use the same port.
   gossipPort: 7947
+  loadBalancer:
+    # Create a UDP Service of type LoadBalancer for each active gateway, for peers that cannot reach the nodes. It is
+    # public and costs money. A Service spillway-gateway-N that you created is left alone, unless the chart is rendered
+    # without cluster access.
+    enabled: false
+    # CIDRs that may send to the load balancer, such as the public addresses of your peers. If empty, all may.
+    sourceRanges: []
+    # With Cluster, nodes forward to the gateway, so network.port must be open between them. With Local, the load balancer
+    # sends only to the gateway, so a failover waits for its health check.
+    externalTrafficPolicy: Cluster
+    # Annotations of the Services. They override those that the chart sets for AWS, which other clouds ignore.
+    annotations: {}
   dns:
     # Answer the DNS queries of tenants' pods for the names of their home cluster, at a link-local address on each node.
     enabled: true
