@@ -81,7 +81,8 @@ func TestPeer_WithoutGatewaysPrintsHint(t *testing.T) {
 	}
 
 	p.AddGateways()
-	if out := p.mustRun(t, "peer", "--remote-context", "cloud"); !strings.Contains(out, "✓ tunnel: TunnelUp") {
+	out = p.mustRun(t, "peer", "--remote-context", "cloud")
+	if !strings.Contains(out, "✓ tunnel: TunnelUp") || !strings.Contains(out, "spillway doctor cloud --pods --context home --remote-context cloud") {
 		t.Errorf("output after adding gateways:\n%s", out)
 	}
 }

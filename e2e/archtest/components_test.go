@@ -23,6 +23,7 @@ func components() []component {
 		{"charts", nil, "charts embeds and renders the chart"},
 		{"cmd/spillway", []string{
 			"charts", "cmd/spillway/cluster", "cmd/spillway/console", "cmd/spillway/exchanged", "cmd/spillway/nodegroups",
+			"cmd/spillway/internal/gatewayadvice",
 			"cmd/spillway/peerings", "internal/cost", "internal/handover", "internal/network/address", "internal/network/netbench",
 			"internal/rules/autoscaler", "internal/rules/fit", "internal/rules/invitation", "internal/rules/nodepool",
 			"internal/rules/nodestatus", "internal/rules/podaffinity", "internal/rules/podstatus", "internal/rules/portability",
@@ -46,8 +47,9 @@ func components() []component {
 			"nodegroups proposes and checks pools for all commands and imports no command"},
 		{"cmd/spillway/peerings", []string{
 			"cmd/spillway/cluster", "cmd/spillway/console", "internal/rules/residency", "internal/rules/volumes", "internal/state",
-			"peering/policy", "peering/v1alpha1",
+			"peering/policy", "peering/v1alpha1", "cmd/spillway/internal/gatewayadvice",
 		}, "peerings interprets Peerings for all commands and imports no command"},
+		{"cmd/spillway/internal/gatewayadvice", []string{"cmd/spillway/cluster", "peering/v1alpha1"}, "gatewayadvice only builds messages"},
 		{"cmd/spillwayd", []string{
 			"cmd/spillwayd/internal/nodeclean", "cmd/spillwayd/internal/oneport", "cmd/spillwayd/internal/predelete",
 			"cmd/spillwayd/internal/resolvconf", "internal/agent", "internal/controllers/clusterprofile", "internal/controllers/gateways",

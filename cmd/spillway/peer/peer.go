@@ -505,6 +505,7 @@ func (p *peerRun) printSummary(changed, unchanged string) {
 		summary, v1alpha1.VirtualNodeOf(p.name, p.consumerPeering.Spec.Borrow),
 		p.consumer.Ref().Spillway("migrate deployment/NAME -n NAMESPACE --to", p.name),
 		p.consumer.Ref().Spillway("offload NAMESPACE --when Burst"))
+	p.printDoctorHint()
 	p.printTunnelHint()
 
 	for _, conditionType := range []string{v1alpha1.ConditionNodeGuarded, v1alpha1.ConditionPoolsOffered} {

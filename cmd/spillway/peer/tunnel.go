@@ -88,6 +88,15 @@ func (p *peerRun) printTunnelHint() {
 	}
 }
 
+// printDoctorHint suggests the check with real pods, which finds what the tunnel's own probes cannot.
+func (p *peerRun) printDoctorHint() {
+	if !p.tunnel.usesTunnel() || p.provider == nil {
+		return
+	}
+	p.steps.Headline("Before you rely on it, test each pool with a real pod:\n  %s",
+		p.consumer.Ref().SpillwayWithRemote(p.provider.Ref(), "doctor", p.name, "--pods"))
+}
+
 // waitForNetworks waits until each cluster has published its network, and copies it to the other cluster's Peering.
 func (p *peerRun) waitForNetworks(ctx context.Context) error {
 	p.waitForRoutes(ctx)
@@ -103,7 +112,7 @@ func (p *peerRun) waitForNetworks(ctx context.Context) error {
 // waitForTunnelUp waits until both clusters report TunnelUp. It keeps copying the networks, because agreeing on CIDRs
 // and aliases takes several rounds.
 func (p *peerRun) waitForTunnelUp(ctx context.Context) error {
-	err := p.syncNetworksUntil(ctx, func() bool {
+	err := p.waitForHandshake(ctx, func() bool {
 		return peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionTunnelUp) &&
 			peerings.IsConditionTrue(p.providerPeering, v1alpha1.ConditionTunnelUp)
 	})
@@ -146,6 +155,10 @@ func (p *peerRun) syncNetworksUntil(ctx context.Context, done func() bool) error
 	})
 	if err == nil || !errors.Is(err, context.DeadlineExceeded) {
 		return err
+	}
+
+	if problem, action := p.diagnoseUnreachable(ctx); problem != "" {
+		return console.Problemf(action, "the tunnel is not up after %s: %s", p.options.timeout.Round(time.Second), problem)
 	}
 
 	c, reason, action := p.tunnelProblem()

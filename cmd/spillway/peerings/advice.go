@@ -6,6 +6,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/gatewayadvice"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -96,6 +97,10 @@ func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 	case v1alpha1.ReasonAliasPending:
 		return "Wait a few seconds; if it persists, run `spillway peer` again with the same contexts to exchange the clusters' network information."
 	case v1alpha1.ReasonNoHandshake:
+		if gatewayadvice.AllPrivate(p) {
+			return fmt.Sprintf("Both clusters announce only private addresses. %s If a VPN or a LAN connects the nodes, open UDP %s in it instead. %s",
+				gatewayadvice.Create(cluster.KubeconfigRef{Context: "CLOUD"}, "the one in a cloud"), gatewayPort(p), doctor)
+		}
 		return fmt.Sprintf("Open UDP %s (or TCP %[1]s) to the gateways of one of the clusters. %s", gatewayPort(p), doctor)
 	case v1alpha1.ReasonLargePacketsLost:
 		return "Something on the path drops large packets: raise its MTU, or allow ICMP. " + doctor
