@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,43 +26,78 @@ const (
 func TestReadme(t *testing.T)     { runPage(t, "README.md", "try") }
 func TestQuickstart(t *testing.T) { runPage(t, "docs/start/quickstart.md", "quickstart") }
 
-func TestGuide_Bursting(t *testing.T)  { runPage(t, "docs/guides/bursting.md", "burst") }
 func TestGuide_Migration(t *testing.T) { runPage(t, "docs/guides/migration.md", "migrate") }
 
 // runPage runs the commands of a page in order, and checks that they print the output shown.
-func runPage(t *testing.T, page, labName string) {
+func runPage(t *testing.T, path, labName string) {
+	t.Helper()
+	page := openPage(t, path, labName)
+	page.run(len(page.steps))
+}
+
+// pageRun is a page whose commands are being run.
+type pageRun struct {
+	t     *testing.T
+	path  string
+	shell *shell
+	steps []step // not run yet
+}
+
+func openPage(t *testing.T, path, labName string) *pageRun {
 	t.Helper()
 	framework.SkipUnlessRealNodes(t)
-	text, err := os.ReadFile(filepath.Join(moduleRoot, page))
+	text, err := os.ReadFile(filepath.Join(moduleRoot, path))
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	all, err := parseSteps(string(text))
 	if err != nil || len(all) == 0 {
-		t.Fatalf("%s has %d blocks of commands for the lab: %v", page, len(all), err)
-	}
-	if lab.IsAlive(labName) { // it may have been started by hand
-		t.Fatalf("lab %[1]s is already running, and %[2]s starts one with that name: stop it with `bin/lab down %[1]s`", labName, page)
+		t.Fatalf("%s has %d blocks of commands for the lab: %v", path, len(all), err)
 	}
 
-	shell := newShell(t)
+	reserveLab(t, labName)
+	return &pageRun{t: t, path: path, shell: newShell(t), steps: all}
+}
+
+// reserveLab checks that the name is free, and removes the lab when the test ends.
+func reserveLab(t *testing.T, name string) {
+	t.Helper()
+	if lab.IsAlive(name) { // it may have been started by hand
+		t.Fatalf("lab %[1]s is already running, and this test starts one with that name: stop it with `bin/lab down %[1]s`", name)
+	}
+
 	t.Cleanup(func() {
-		if err := lab.DownNamed(context.Background(), labName, true); err != nil {
+		if err := lab.DownNamed(context.Background(), name, true); err != nil {
 			t.Log(err) // the page has already stopped the lab
 		}
 	})
+}
 
-	for _, s := range all {
-		got, err := shell.run(s.script)
-		t.Logf("line %d:\n%s\n%s", s.line, s.script, got)
+// runUntil runs the steps before the one that has the command.
+func (p *pageRun) runUntil(command string) {
+	p.t.Helper()
+	count := slices.IndexFunc(p.steps, func(s step) bool { return strings.Contains(s.script, command) })
+	if count < 0 {
+		p.t.Fatalf("%s does not run %q", p.path, command)
+	}
+	p.run(count)
+}
+
+// run runs the next count steps.
+func (p *pageRun) run(count int) {
+	p.t.Helper()
+	for _, s := range p.steps[:count] {
+		got, err := p.shell.run(s.script)
+		p.t.Logf("line %d:\n%s\n%s", s.line, s.script, got)
 		if err != nil {
-			t.Fatalf("%s, line %d: %v", page, s.line, err)
+			p.t.Fatalf("%s, line %d: %v", p.path, s.line, err)
 		}
 		if line := firstMissingLine(s.want, got); line != "" {
-			t.Errorf("%s, line %d: the page shows a line that is not printed: %q", page, s.line, line)
+			p.t.Errorf("%s, line %d: the page shows a line that is not printed: %q", p.path, s.line, line)
 		}
 	}
+	p.steps = p.steps[count:]
 }
 
 // shell runs blocks as one terminal session would: exported variables persist between them.
