@@ -3,9 +3,12 @@
 package quickstart
 
 import (
+	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -13,7 +16,13 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
+)
+
+const (
+	peakPods     = 48 // as in the guide
+	minPeakNodes = 8
 )
 
 func TestGuide_Bursting(t *testing.T) {
@@ -27,6 +36,11 @@ func TestGuide_Bursting(t *testing.T) {
 	var p peak
 	stop := p.watch(t, l)
 	defer stop()
+
+	page.runUntil("--for=delete")
+	if err := framework.PollUntil(t.Context(), time.Minute, p.checkAllHaveAddresses); err != nil {
+		t.Error(err)
+	}
 
 	page.runUntil("lab down")
 	stop()
@@ -91,19 +105,25 @@ func (p *peak) countNodes(delta int) {
 	p.maxNodes = max(p.maxNodes, p.nodes)
 }
 
+func (p *peak) checkAllHaveAddresses(context.Context) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if len(p.addresses) < peakPods {
+		return fmt.Errorf("only %d of %d pods have an address", len(p.addresses), peakPods)
+	}
+	return nil
+}
+
 // check requires that the cloud grew, and that each pod kept its address meanwhile.
 func (p *peak) check(t *testing.T) {
 	t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	const (
-		minNodes = 8
-		minPods  = 48
-	)
 	t.Logf("the peak added %d nodes, and %d pods had an address", p.maxNodes, len(p.addresses))
-	if p.maxNodes < minNodes || len(p.addresses) < minPods {
-		t.Errorf("want at least %d nodes and %d pods", minNodes, minPods)
+	if p.maxNodes < minPeakNodes {
+		t.Errorf("want at least %d nodes", minPeakNodes)
 	}
 
 	changed := 0
