@@ -12,7 +12,6 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/tunnel/internal/nfqueue"
 )
 
@@ -84,6 +83,7 @@ func refillTable(conn *nftables.Conn, installed tableContents, p Packets) (err e
 func (b *tableBuilder) addTable() error {
 	b.conn.AddTable(b.table)
 	b.addSharedSets()
+	b.addAPIServerChains()
 	b.addPeerChains()
 	b.addIngressFilter()
 	b.addEgressFilter()
@@ -126,12 +126,6 @@ func (b *tableBuilder) addSet(s *nftables.Set, elements []nftables.SetElement) {
 
 // addSharedSets adds the sets and maps that several chains use.
 func (b *tableBuilder) addSharedSets() {
-	// The kernel rejects overlapping map entries, and each insertion is slower the more entries there are.
-	merged := slices.Clone(b.packets.Peers)
-	for i := range merged {
-		merged[i].Translate = address.MergeAliases(merged[i].Translate)
-	}
-
 	for _, f := range families() {
 		var remote []netip.Prefix
 		var api []nftables.SetElement
@@ -157,10 +151,6 @@ func (b *tableBuilder) addSharedSets() {
 		b.addSet(&nftables.Set{Name: "nodes" + f.name, KeyType: f.keyType()}, f.addrElements(b.packets.Nodes))
 		b.addSet(&nftables.Set{Name: "self" + f.name, KeyType: f.keyType()}, f.addrElements(b.packets.Self))
 
-		pair := nftables.MustConcatSetType(f.keyType(), f.keyType())
-		snat, dnat := f.natElements(merged)
-		b.addSet(&nftables.Set{Name: "out" + f.name, IsMap: true, Interval: true, Concatenation: true, KeyType: pair, DataType: pair}, snat)
-		b.addSet(&nftables.Set{Name: "in" + f.name, IsMap: true, Interval: true, Concatenation: true, KeyType: pair, DataType: pair}, dnat)
 		b.addSet(&nftables.Set{Name: "node" + f.name, IsMap: true, Interval: true, KeyType: f.keyType(), DataType: f.keyType()},
 			b.nodeAliasElements(f))
 	}
@@ -203,51 +193,6 @@ func (f family) intervalElements(cidrs []netip.Prefix, value func(netip.Prefix, 
 	}
 
 	return out
-}
-
-// natElements returns the elements of the NAT maps. snat maps (peer CIDR, local CIDR) to the alias, and dnat maps (peer
-// CIDR, alias) to the local CIDR.
-func (f family) natElements(peers []PacketPeer) (snat, dnat []nftables.SetElement) {
-	for _, p := range peers {
-		for _, remote := range p.Remote {
-			if !f.has(remote.Addr()) {
-				continue
-			}
-
-			toAlias, fromAlias := f.natElementsFor(p, remote)
-			snat = append(snat, toAlias...)
-			dnat = append(dnat, fromAlias...)
-		}
-	}
-	return snat, dnat
-}
-
-// natElementsFor returns the elements of the NAT maps for one CIDR of a peer. The CIDRs in p.Opened are only
-// destinations of the peer's connections, so they get no SNAT element.
-func (f family) natElementsFor(p PacketPeer, remote netip.Prefix) (snat, dnat []nftables.SetElement) {
-	for _, m := range p.Translate {
-		if f.has(m.Range.Addr()) {
-			snat = append(snat, natElement(remote, m.Range, m.As))
-			dnat = append(dnat, natElement(remote, m.As, m.Range))
-		}
-	}
-
-	for _, o := range p.Opened {
-		for _, m := range o.Translate {
-			if f.has(m.Range.Addr()) {
-				dnat = append(dnat, natElement(remote, m.As, m.Range))
-			}
-		}
-	}
-	return snat, dnat
-}
-
-func natElement(a, b, value netip.Prefix) nftables.SetElement {
-	return nftables.SetElement{
-		Key:    slices.Concat(a.Masked().Addr().AsSlice(), b.Masked().Addr().AsSlice()),
-		KeyEnd: slices.Concat(lastAddr(a).AsSlice(), lastAddr(b).AsSlice()),
-		Val:    slices.Concat(value.Masked().Addr().AsSlice(), lastAddr(value).AsSlice()),
-	}
 }
 
 func lastAddr(p netip.Prefix) netip.Addr {
@@ -308,14 +253,15 @@ func (b *tableBuilder) addSlotMarking() {
 			Key: binaryutil.NativeEndian.PutUint32(uint32(k)), VerdictData: &expr.Verdict{Kind: expr.VerdictGoto, Chain: c.Name},
 		})
 	}
-	b.addSet(&nftables.Set{Name: "slots", IsMap: true, KeyType: nftables.TypeMark, DataType: nftables.TypeVerdict}, slots)
+	b.addSet(&nftables.Set{Name: "slots", IsMap: true, KeyType: nftables.TypeMark, KeyByteOrder: binaryutil.NativeEndian,
+		DataType: nftables.TypeVerdict}, slots)
 
 	flows := b.addChain("flows", "", nil, 0)
 	b.keepNetworkRepliesHere(flows)
 	for _, f := range families() {
 		// Replies of the API server leave by this gateway: their source is not translated back yet, so their hash would
 		// be wrong.
-		b.addRule(flows, f.match(), b.matchAPIServer(f), []expr.Any{accept()})
+		b.addRule(flows, f.match(), b.matchAPIPort(), []expr.Any{f.loadDestination(1), lookupFamily("remote", f)}, jumpTo(acceptAPIChain))
 		// A packet with a peer's source address is masqueraded here, because another gateway could hash it back.
 		b.addRule(flows, f.match(), []expr.Any{f.loadSource(1), lookupFamily("remote", f), accept()})
 		for n := 2; n <= maxSlots; n++ {

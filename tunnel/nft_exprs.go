@@ -103,11 +103,12 @@ func matchEstablished() []expr.Any {
 	return matchConntrack(expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED)
 }
 
-// matchOriginalDst matches TCP connections whose destination before DNAT is an address in the set and the given port.
-func matchOriginalDst(set string, port uint16) []expr.Any {
-	return append(matchProtocol(unix.IPPROTO_TCP),
-		&expr.Ct{Key: expr.CtKeyPROTODST, Register: 1}, equal(binaryutil.BigEndian.PutUint16(port)),
-		&expr.Ct{Key: expr.CtKeyDST, Register: 1}, lookup(set))
+// matchOriginalDst matches both directions of the connections whose destination before DNAT is in a CIDR.
+//
+// The destination must not be looked up in a set. NFT_CT_DST has no fixed length in family inet, and such a rule makes
+// nft 1.0.6 abort, even when it changes another table. google/nftables v0.3.0 cannot encode NFT_CT_DST_IP, which has one.
+func matchOriginalDst(cidr netip.Prefix) []expr.Any {
+	return familyOf(cidr.Addr()).matchCIDR(&expr.Ct{Key: expr.CtKeyDST, Register: 1}, cidr)
 }
 
 // masqueradeMark is the mark with which kube-proxy, in every mode, requests masquerading.
@@ -124,9 +125,19 @@ func matchMasqueradeMark() []expr.Any {
 func accept() expr.Any { return &expr.Verdict{Kind: expr.VerdictAccept} }
 func drop() expr.Any   { return &expr.Verdict{Kind: expr.VerdictDrop} }
 
-// prefixNAT translates to the CIDR in register 1, which holds its first address followed by its last.
-func (f family) prefixNAT(kind expr.NATType) expr.Any {
-	return &expr.NAT{Type: kind, Family: uint32(f.proto), RegAddrMin: 1, RegAddrMax: f.secondRegister(), Prefix: true}
+func jumpTo(chain string) []expr.Any {
+	return []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: chain}}
+}
+
+// prefixNAT translates an address to the one in a CIDR that has the same host bits.
+//
+// The CIDR must not come from a map. nft 1.0.6 crashes on such a rule unless the map's values are marked as intervals,
+// which google/nftables v0.3.0 cannot do.
+func (f family) prefixNAT(kind expr.NATType, to netip.Prefix) []expr.Any {
+	return []expr.Any{
+		&expr.Immediate{Register: 1, Data: to.Masked().Addr().AsSlice()}, &expr.Immediate{Register: 2, Data: lastAddr(to).AsSlice()},
+		&expr.NAT{Type: kind, Family: uint32(f.proto), RegAddrMin: 1, RegAddrMax: 2, Prefix: true},
+	}
 }
 
 // tcpSyn is the SYN flag (RFC 9293).

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
@@ -62,7 +63,7 @@ func (b *tableBuilder) addTransitFilter(c *nftables.Chain, peer int, p PacketPee
 func (b *tableBuilder) addCommonPeerChain() *nftables.Chain {
 	c := b.addChain("any-peer", "", nil, 0)
 	for _, f := range families() {
-		b.addRule(c, f.match(), b.matchAPIServer(f), []expr.Any{f.loadDestination(1), lookupFamily("endpoints", f), accept()})
+		b.addRule(c, f.match(), b.matchAPIPort(), []expr.Any{f.loadDestination(1), lookupFamily("endpoints", f)}, jumpTo(acceptAPIChain))
 		b.addRule(c, f.match(), matchProtocol(unix.IPPROTO_UDP), matchPort(ProbePort),
 			[]expr.Any{f.loadDestination(1), lookupFamily("self", f), accept()})
 	}
@@ -79,9 +80,8 @@ func (b *tableBuilder) acceptForOtherNodes(c *nftables.Chain) {
 		b.addRule(c, fromLink(device), toLink(b.packets.Underlay), []expr.Any{accept()})
 	}
 
-	b.addSet(&nftables.Set{Name: "network-kinds", KeyType: nftables.TypeIFName}, linkNameElements(overlayLinkKinds()))
-	b.addSet(&nftables.Set{Name: "network-links", KeyType: nftables.TypeIFName},
-		linkNameElements([]string{b.packets.Uplink, "cilium_host"}))
+	b.addLinkSet("network-kinds", overlayLinkKinds())
+	b.addLinkSet("network-links", []string{b.packets.Uplink, "cilium_host"})
 	for _, f := range families() {
 		own := []expr.Any{f.loadDestination(1), lookupFamily("own", f)}
 		for _, from := range append([]string{b.packets.Underlay}, b.packets.Devices...) {
@@ -98,12 +98,13 @@ func overlayLinkKinds() []string {
 	return []string{"vxlan", "geneve", "ipip", "sit", "ip6tnl", "gre", "wireguard"}
 }
 
-func linkNameElements(links []string) []nftables.SetElement {
-	var out []nftables.SetElement
-	for _, name := range links {
-		out = append(out, nftables.SetElement{Key: linkName(name)})
+// addLinkSet adds a set of link names or kinds. Without the byte order, nft would list them as empty strings.
+func (b *tableBuilder) addLinkSet(name string, links []string) {
+	var elements []nftables.SetElement
+	for _, link := range links {
+		elements = append(elements, nftables.SetElement{Key: linkName(link)})
 	}
-	return uniqueElements(out)
+	b.addSet(&nftables.Set{Name: name, KeyType: nftables.TypeIFName, KeyByteOrder: binaryutil.NativeEndian}, uniqueElements(elements))
 }
 
 // priorityFilter runs the tunnel's filters before other filter chains.

@@ -84,7 +84,7 @@ func parseIntervals(elements []nftables.SetElement) []netip.Prefix {
 	return out
 }
 
-// parseTranslations is the inverse of the first result of family.natElements.
+// parseTranslations is the inverse of family.natElements.
 func (f family) parseTranslations(elements []nftables.SetElement) natRules {
 	rules := natRules{}
 	n := int(f.size)

@@ -18,18 +18,16 @@ import (
 func (b *tableBuilder) addNATChains() {
 	dnat := b.addChain("translate-in", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, -105)
 	snat := b.addChain("translate-out", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, 95)
+	b.addAliasChains()
 	b.addNetworkNAT(dnat, snat)
 	for _, f := range families() {
 		for _, device := range b.packets.Devices {
 			b.addAPIServerDNAT(dnat, f, device)
 		}
 
-		b.addRule(dnat, f.match(), []expr.Any{
-			f.loadSource(1), f.loadDestination(f.secondRegister()),
-			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "in" + f.name}, f.prefixNAT(expr.NATTypeDestNAT),
-		})
-		b.addRule(snat, f.match(), b.matchAPIServer(f),
-			[]expr.Any{f.loadSource(1), lookupFamily("remote", f), f.loadDestination(1), lookupFamily("endpoints", f), &expr.Masq{}})
+		b.addRule(dnat, f.match(), []expr.Any{f.loadSource(1), dispatch(fromAliasMap + f.name)})
+		b.addRule(snat, f.match(), []expr.Any{f.loadSource(1), lookupFamily("remote", f), f.loadDestination(1), lookupFamily("endpoints", f)},
+			b.matchAPIPort(), jumpTo(masqueradeAPIChain))
 
 		asNode := []expr.Any{
 			f.loadDestination(1), &expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "node" + f.name},
@@ -42,11 +40,7 @@ func (b *tableBuilder) addNATChains() {
 			b.addRule(snat, f.match(), fromLink(b.packets.Uplink), matchMasqueradeMark(), asNode)
 		}
 
-		b.addRule(snat, f.match(), []expr.Any{
-			f.loadDestination(1), f.loadSource(f.secondRegister()),
-			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: "out" + f.name},
-			f.prefixNAT(expr.NATTypeSourceNAT),
-		})
+		b.addRule(snat, f.match(), []expr.Any{f.loadDestination(1), dispatch(toAliasMap + f.name)})
 
 		b.addRule(snat, f.match(), matchMasqueradeMark(), asNode)
 		// SNAT to the same address, so that a later rule of the CNI plugin cannot masquerade the packet.
@@ -84,10 +78,36 @@ func (b *tableBuilder) nodeAliasElements(f family) []nftables.SetElement {
 	return f.intervalElements(cidrs, func(r netip.Prefix, e *nftables.SetElement) { e.Val = nodeAlias[r].AsSlice() })
 }
 
-// matchAPIServer matches connections that peers opened to the alias of this cluster's API server. Connections made
-// directly to a node that runs the API server do not match: peers may not reach anything else that listens there.
-func (b *tableBuilder) matchAPIServer(f family) []expr.Any {
-	return matchOriginalDst("api"+f.name, b.packets.APIPort)
+// The chains that addAPIServerChains adds.
+const (
+	acceptAPIChain     = "accept-api"
+	masqueradeAPIChain = "masquerade-api"
+)
+
+// addAPIServerChains adds the chains that accept and masquerade the connections to an alias of this cluster's API server.
+// Connections made directly to a node that runs the API server return: peers may not reach anything else that listens
+// there.
+func (b *tableBuilder) addAPIServerChains() {
+	accepting := b.addChain(acceptAPIChain, "", nil, 0)
+	masquerading := b.addChain(masqueradeAPIChain, "", nil, 0)
+
+	added := map[netip.Addr]bool{}
+	for _, p := range b.packets.Peers {
+		if !p.API.IsValid() || added[p.API] {
+			continue
+		}
+
+		added[p.API] = true
+		toAlias := matchOriginalDst(netip.PrefixFrom(p.API, p.API.BitLen()))
+		b.addRule(accepting, toAlias, []expr.Any{accept()})
+		b.addRule(masquerading, toAlias, []expr.Any{&expr.Masq{}})
+	}
+}
+
+// matchAPIPort matches TCP connections whose port before DNAT is that of the API server's Service.
+func (b *tableBuilder) matchAPIPort() []expr.Any {
+	return append(matchProtocol(unix.IPPROTO_TCP),
+		&expr.Ct{Key: expr.CtKeyPROTODST, Register: 1}, equal(binaryutil.BigEndian.PutUint16(b.packets.APIPort)))
 }
 
 func lookupFamily(name string, f family) expr.Any { return lookup(name + f.name) }

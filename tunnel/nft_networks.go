@@ -19,7 +19,6 @@ import (
 const dnsPort = 53
 
 func sourceSet(peer int, f family) string   { return fmt.Sprintf("sources-%d-%s", peer, f.name) }
-func networkSet(peer int, f family) string  { return fmt.Sprintf("networks-%d-%s", peer, f.name) }
 func excludedSet(peer int, f family) string { return fmt.Sprintf("excluded-%d-%s", peer, f.name) }
 
 // planNetworks plans the access of a peer to this cluster's networks and DNS, and that of twins to the peer's networks.
@@ -68,14 +67,10 @@ func (b *tableBuilder) addIntervalSet(name string, f family, cidrs []netip.Prefi
 	b.addSet(&nftables.Set{Name: name, KeyType: f.keyType(), Interval: true}, f.intervalElements(cidrs, nil))
 }
 
-// matchNetworks matches both directions of the connections that were opened to the aliases of a peer's networks.
-func (f family) matchNetworks(peer int) []expr.Any {
-	return append(f.match(), &expr.Ct{Key: expr.CtKeyDST, Register: 1}, lookup(networkSet(peer, f)))
-}
-
 // matchCIDR matches packets whose address, as load reads it, is in a CIDR.
 func (f family) matchCIDR(load expr.Any, cidr netip.Prefix) []expr.Any {
-	return append(f.match(), load, &expr.Range{Op: expr.CmpOpEq, Register: 1, FromData: cidr.Addr().AsSlice(), ToData: lastAddr(cidr).AsSlice()})
+	return append(f.match(), load,
+		&expr.Range{Op: expr.CmpOpEq, Register: 1, FromData: cidr.Masked().Addr().AsSlice(), ToData: lastAddr(cidr).AsSlice()})
 }
 
 func familyOf(a netip.Addr) family {
@@ -99,17 +94,14 @@ func (b *tableBuilder) addNetworkFilter(c *nftables.Chain, peer int, p PacketPee
 		return
 	}
 
-	var aliases []netip.Prefix
+	chain := b.addChain(fmt.Sprintf("networks-%d", peer), "", nil, 0)
 	for _, a := range p.Networks.Aliases {
-		aliases = append(aliases, a.As)
+		b.addRule(c, matchOriginalDst(a.As), jumpTo(chain.Name))
 	}
 
-	chain := b.addChain(fmt.Sprintf("networks-%d", peer), "", nil, 0)
 	for _, f := range families() {
 		b.addIntervalSet(sourceSet(peer, f), f, p.Remote)
-		b.addIntervalSet(networkSet(peer, f), f, aliases)
 		b.addIntervalSet(excludedSet(peer, f), f, p.Networks.Excluded)
-		b.addRule(c, f.matchNetworks(peer), []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: chain.Name}})
 		b.countAndDrop(chain, refusedCounter(peer), f.match(), []expr.Any{f.loadDestination(1), lookup(excludedSet(peer, f))})
 		b.countAndDrop(chain, refusedCounter(peer), f.match(), []expr.Any{f.loadDestination(1), lookupFamily("remote", f)})
 	}
@@ -129,10 +121,9 @@ func (b *tableBuilder) addNetworkFilter(c *nftables.Chain, peer int, p PacketPee
 // dropNetworksAtInput keeps peers from the addresses of this node that Kubernetes does not know, such as a virtual IP.
 func (b *tableBuilder) dropNetworksAtInput(c *nftables.Chain) {
 	for i, p := range b.packets.Peers {
-		for _, f := range families() {
-			if len(p.Networks.Aliases) > 0 {
-				b.countAndDrop(c, refusedCounter(i), f.matchNetworks(i), []expr.Any{f.loadSource(1), lookup(sourceSet(i, f))})
-			}
+		for _, a := range p.Networks.Aliases {
+			f := familyOf(a.As.Addr())
+			b.countAndDrop(c, refusedCounter(i), matchOriginalDst(a.As), []expr.Any{f.loadSource(1), lookup(sourceSet(i, f))})
 		}
 	}
 }
@@ -142,17 +133,9 @@ func (b *tableBuilder) addNetworkNAT(dnat, snat *nftables.Chain) {
 	for i, p := range b.packets.Peers {
 		for _, a := range p.Networks.Aliases {
 			f := familyOf(a.As.Addr())
-			b.addRule(dnat, f.matchCIDR(f.loadDestination(1), a.As), []expr.Any{
-				f.loadSource(1), lookup(sourceSet(i, f)),
-				&expr.Immediate{Register: 1, Data: a.Range.Addr().AsSlice()}, &expr.Immediate{Register: 2, Data: lastAddr(a.Range).AsSlice()},
-				&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f.proto), RegAddrMin: 1, RegAddrMax: 2, Prefix: true},
-			})
-		}
-
-		for _, f := range families() {
-			if len(p.Networks.Aliases) > 0 {
-				b.addRule(snat, f.matchNetworks(i), []expr.Any{f.loadSource(1), lookup(sourceSet(i, f)), &expr.Masq{}})
-			}
+			b.addRule(dnat, f.matchCIDR(f.loadDestination(1), a.As), []expr.Any{f.loadSource(1), lookup(sourceSet(i, f))},
+				f.prefixNAT(expr.NATTypeDestNAT, a.Range))
+			b.addRule(snat, matchOriginalDst(a.As), []expr.Any{f.loadSource(1), lookup(sourceSet(i, f)), &expr.Masq{}})
 		}
 
 		for _, server := range p.DNS {
@@ -183,11 +166,9 @@ func (b *tableBuilder) addDNSRedirect(dnat *nftables.Chain, api netip.Addr, serv
 // leave by this gateway. Their source is not yet translated back to the alias, so the flow hash could select a
 // different slot than it did for the request.
 func (b *tableBuilder) keepNetworkRepliesHere(flows *nftables.Chain) {
-	for i, p := range b.packets.Peers {
-		for _, f := range families() {
-			if len(p.Networks.Aliases) > 0 {
-				b.addRule(flows, f.matchNetworks(i), []expr.Any{accept()})
-			}
+	for _, p := range b.packets.Peers {
+		for _, a := range p.Networks.Aliases {
+			b.addRule(flows, matchOriginalDst(a.As), []expr.Any{accept()})
 		}
 		for _, server := range p.DNS {
 			f := familyOf(server.Addr())

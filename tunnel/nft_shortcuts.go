@@ -30,14 +30,9 @@ func (b *tableBuilder) addAllowedCIDRChains(c *nftables.Chain, peer int, p Packe
 
 			b.addSet(f.newPortSet(allowedCIDRSet(peer, i, "ports", f)), f.portElements(o.Ports))
 			b.addSet(&nftables.Set{Name: allowedCIDRSet(peer, i, "reach", f), KeyType: f.keyType()}, f.addrElements(o.Reachable))
-			b.addSet(&nftables.Set{Name: allowedCIDRSet(peer, i, "as", f), KeyType: f.keyType(), Interval: true},
-				f.intervalElements([]netip.Prefix{o.As}, nil))
-			b.addRule(chain, f.loadPortKey(), []expr.Any{lookup(allowedCIDRSet(peer, i, "ports", f)), accept()})
-			b.addRule(chain, []expr.Any{f.loadDestination(1), lookup(allowedCIDRSet(peer, i, "reach", f)), accept()})
-			b.addRule(c, f.match(), []expr.Any{
-				&expr.Ct{Key: expr.CtKeyDST, Register: 1}, lookup(allowedCIDRSet(peer, i, "as", f)),
-				&expr.Verdict{Kind: expr.VerdictJump, Chain: chain.Name},
-			})
+			b.addRule(chain, f.match(), f.loadPortKey(), []expr.Any{lookup(allowedCIDRSet(peer, i, "ports", f)), accept()})
+			b.addRule(chain, f.match(), []expr.Any{f.loadDestination(1), lookup(allowedCIDRSet(peer, i, "reach", f)), accept()})
+			b.addRule(c, matchOriginalDst(o.As), jumpTo(chain.Name))
 		}
 		b.countAndDrop(chain, refusedCounter(peer))
 	}

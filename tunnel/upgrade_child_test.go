@@ -25,9 +25,10 @@ type upgradeStep struct {
 }
 
 const (
-	startLegacy = "start the agent of an earlier release"
-	stopLegacy  = "stop the agent of an earlier release"
-	interrupt   = "run an agent that is killed before it creates its links"
+	startLegacy   = "start the agent of an earlier release"
+	stopLegacy    = "stop the agent of an earlier release"
+	interrupt     = "run an agent that is killed before it creates its links"
+	takeOverTable = "write the table as a new agent does"
 )
 
 // legacyAgent configures a node as earlier releases did: with their link names, and without blackhole routes.
@@ -44,6 +45,10 @@ func (a *legacyAgent) handle(command string, log *zap.Logger) (err error) {
 	case stopLegacy:
 		a.engine.closeDevices()
 		return nil
+	case takeOverTable:
+		var next tableSyncer
+		_, err := next.sync(*a.engine.nft.written)
+		return errors.Join(err, next.flushConntrack())
 	case interrupt:
 		return removeLegacyLinks(want, log)
 	}
