@@ -28,7 +28,7 @@ spec:
     schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 `
 
-// networkCRD returns the CRD for the network's objects, or "" if it has none.
+// networkCRD returns the CRDs for the network's objects, or "" if it has none.
 func networkCRD(n realnode.Network) string {
 	kind := func(group, version, name string) string {
 		singular := strings.ToLower(name)
@@ -41,7 +41,7 @@ func networkCRD(n realnode.Network) string {
 
 	switch n {
 	case realnode.Blocks:
-		return kind("crd.projectcalico.org", "v1", "BlockAffinity")
+		return kind("crd.projectcalico.org", "v1", "BlockAffinity") + "---\n" + kind("crd.projectcalico.org", "v1", "IPPool")
 	case realnode.Pools:
 		return kind("cilium.io", "v2", "CiliumNode")
 	}
@@ -51,6 +51,10 @@ func networkCRD(n realnode.Network) string {
 // networkObjects returns the objects that publish the pod CIDRs of a cluster's nodes.
 func networkObjects(c realnode.ClusterPlan) string {
 	var all strings.Builder
+	if c.Network == realnode.Blocks {
+		fmt.Fprintf(&all, calicoObjects, c.Pods, realnode.PauseImage)
+	}
+
 	for _, n := range c.Nodes {
 		switch c.Network {
 		case realnode.Blocks:
@@ -64,6 +68,28 @@ func networkObjects(c realnode.ClusterPlan) string {
 
 	return all.String()
 }
+
+// calicoObjects are an IPPool, and an idle DaemonSet that is scheduled as Calico's is.
+const calicoObjects = `---
+apiVersion: crd.projectcalico.org/v1
+kind: IPPool
+metadata: {name: default-ipv4-ippool}
+spec: {cidr: %s, blockSize: 26, vxlanMode: Always, natOutgoing: true, nodeSelector: all(), allowedUses: [Workload, Tunnel]}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: calico-node, namespace: kube-system}
+spec:
+  selector: {matchLabels: {k8s-app: calico-node}}
+  template:
+    metadata: {labels: {k8s-app: calico-node}}
+    spec:
+      hostNetwork: true
+      nodeSelector: {kubernetes.io/os: linux}
+      tolerations: [{operator: Exists}]
+      terminationGracePeriodSeconds: 0
+      containers: [{name: calico-node, image: %q, imagePullPolicy: Never}]
+`
 
 func blockObject(node string, block netip.Prefix) string {
 	name := node + "-" + strings.NewReplacer(".", "-", "/", "-").Replace(block.String())
@@ -117,8 +143,7 @@ func (c *Cluster) publishNetwork(ctx context.Context) error {
 }
 
 // AddBlock adds an IPAM block to a running real node, as Calico does when a block is full. The node's next pods get
-// addresses from it, and a BlockAffinity records it. It requires the realnode.Blocks network. A node has at most four
-// blocks, or fewer if the cluster's pod CIDR is small.
+// addresses from it, and a BlockAffinity records it. It requires the realnode.Blocks network.
 func (c *Cluster) AddBlock(ctx context.Context, node string) (netip.Prefix, error) {
 	if c.callOwner != nil {
 		var block netip.Prefix
@@ -129,7 +154,7 @@ func (c *Cluster) AddBlock(ctx context.Context, node string) (netip.Prefix, erro
 		return netip.Prefix{}, invalid("cluster %s has no real node %q", c.Name(), node)
 	}
 
-	block, err := c.lab.RealNodes().AddBlock(ctx, node, func(block netip.Prefix) error {
+	block, err := c.lab.RealNodes().AddBlock(node, func(block netip.Prefix) error {
 		return c.Apply(ctx, []byte(blockObject(node, block)))
 	})
 	if err != nil {

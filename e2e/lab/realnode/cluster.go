@@ -50,6 +50,10 @@ func createObjects(ctx context.Context, client kubernetes.Interface, c Cluster, 
 		if plan.Network == Flannel { // Flannel crashes on a node without annotations; kubeadm sets this one
 			node.Annotations = map[string]string{"kubeadm.alpha.kubernetes.io/cri-socket": "unix://" + criSocket}
 		}
+		if plan.Network == Blocks {
+			metav1.SetMetaDataAnnotation(&node.ObjectMeta, tunnelAddrAnnotation, n.tunnelAddr().String())
+		}
+
 		_, err := client.CoreV1().Nodes().Create(ctx, node, metav1.CreateOptions{})
 		if err != nil && !apierrors.IsAlreadyExists(err) {
 			return fmt.Errorf("create node %s: %w", n.Name, err)

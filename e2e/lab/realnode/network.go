@@ -180,6 +180,10 @@ func connectNode(attachment nodeAttachment, pid int) error {
 	switch c.Network {
 	case Flat:
 		return addPolicyRules(h, c, n)
+	case Blocks:
+		if err := addOverlay(h, c, n); err != nil {
+			return err
+		}
 	case Flannel: // Flannel installs its own routes
 		return nil
 	}

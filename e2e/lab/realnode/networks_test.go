@@ -63,6 +63,8 @@ func TestNetworks(t *testing.T) {
 		{"ServiceAndDNS", (*testLab).serviceAndDNS},
 		{"Outside", (*testLab).egressMasquerade},
 		{"AddressesAreWhereTheNetworkSays", (*testLab).podIPAllocation},
+		{"TunnelAddress", (*testLab).blocksTunnelAddress},
+		{"PacketRules", (*testLab).blocksPacketRules},
 	}
 
 	if framework.IsLong() {

@@ -159,6 +159,7 @@ func TestNewPlan_Invalid(t *testing.T) {
 		}, "too many with network flat"},
 		{"blocks in a small CIDR", func(c *Config) {
 			c.Clusters[0].Network = Blocks
+			c.Clusters[0].Nodes = make([]Node, 5)
 			c.Clusters[0].PodCIDR = netip.MustParsePrefix("10.1.0.0/24")
 		}, "no further block"},
 		{"pool where all is taken", func(c *Config) {

@@ -6,15 +6,13 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
-
-	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
 // cniConfig returns a node's CNI configuration. Masquerading is left to networkRules.
 func cniConfig(c ClusterPlan, n NodePlan) string {
 	plugin := ""
 	mtu := ""
-	if c.Network == Flannel {
+	if c.Network == Flannel || c.Network == Blocks {
 		mtu = fmt.Sprintf("\n      \"mtu\": %d,", nodeMTU-vxlanOverhead)
 	}
 
@@ -27,13 +25,13 @@ func cniConfig(c ClusterPlan, n NodePlan) string {
       "hairpinMode": true,
       "ipam": {"type": "host-local", "ranges": [[{"subnet": %q}]], "dataDir": "/var/lib/cni/networks"}`, mtu, n.PodCIDR)
 	case c.Network == Blocks:
-		plugin = fmt.Sprintf(ptpPluginTemplate, mtu, newestBlock, `{"subnet": "`+blockPlaceholder+`"}`)
+		plugin = fmt.Sprintf(ptpPluginTemplate, blockPlugin, mtu, newestBlock, `{"subnet": "`+blockPlaceholder+`"}`)
 	default:
 		var cidrs []string
 		for _, p := range n.Pods {
 			cidrs = append(cidrs, fmt.Sprintf(`{"subnet": %q}`, p))
 		}
-		plugin = fmt.Sprintf(ptpPluginTemplate, mtu, "host-local", strings.Join(cidrs, ", "))
+		plugin = fmt.Sprintf(ptpPluginTemplate, "ptp", mtu, "host-local", strings.Join(cidrs, ", "))
 	}
 
 	return fmt.Sprintf(`{
@@ -61,25 +59,12 @@ func flannelConfig(c ClusterPlan) string {
 }
 
 // ptpPluginTemplate gives each pod its own device and route on the node.
-const ptpPluginTemplate = `"type": "ptp",%s
+const ptpPluginTemplate = `"type": %q,%s
       "ipam": {"type": %q, "ranges": [[%s]], "routes": [{"dst": "0.0.0.0/0"}], "dataDir": "/var/lib/cni/networks"}`
-
-const (
-	// newestBlock is an IPAM plugin that runs host-local with the CIDR currently in the node's blockFile. A CIDR in the
-	// CNI configuration would only take effect after containerd reloads it, which is delayed.
-	newestBlock      = "newest-block"
-	blockFile        = "block"
-	blockPlaceholder = "NEWEST"
-)
-
-// newestBlockScript implements the newestBlock plugin.
-const newestBlockScript = `#!/bin/sh
-sed "s|` + blockPlaceholder + `|$(cat ` + nodespec.DirInNode + "/" + blockFile + `)|" | "${0%/*}/host-local"
-`
 
 // networkRules returns a node's nftables rules. They masquerade pod traffic that leaves the cluster through the node's
 // primary device. Traffic within the cluster or through other devices, such as a tunnel, keeps the pod IP. Flannel
-// installs its own masquerade rules, for all devices.
+// installs its own masquerade rules, for all devices, and Blocks has blockChains.
 func networkRules(c ClusterPlan, n NodePlan) string {
 	connMarks := ""
 	if c.Network == Flat {
@@ -87,7 +72,9 @@ func networkRules(c ClusterPlan, n NodePlan) string {
 	}
 
 	masquerade := ""
-	if c.Network != Flannel {
+	if c.Network == Blocks {
+		masquerade = blockChains(c, n)
+	} else if c.Network != Flannel {
 		masquerade = fmt.Sprintf(masqueradeChain, nodeDevice, nftSet(n.Pods), c.Pods)
 	}
 

@@ -15,8 +15,8 @@ type Network string
 const (
 	// Bridge allocates pod IPs from the node's podCIDR, on a bridge, with one route per node. It is the default.
 	Bridge Network = "bridge"
-	// Blocks mimics Calico: a node owns /26 blocks of the cluster's pod CIDR, each with a route. They are taken from
-	// another node's podCIDR.
+	// Blocks mimics Calico with VXLAN: a node owns scattered /26 blocks of the cluster's pod CIDR, and has a tunnel
+	// address in the first.
 	Blocks Network = "blocks"
 	// Pools mimics Cilium: a node owns a subnet of a pool that is outside all podCIDRs.
 	Pools Network = "pools"
@@ -109,23 +109,6 @@ func (c *ClusterPlan) initialPodCIDRs(j int) ([]netip.Prefix, error) {
 	}
 
 	return []netip.Prefix{podCIDR}, nil
-}
-
-// nextBlock returns the next block for node j. It comes from the next node's podCIDR or, in a single-node cluster, from
-// the end of the cluster's pod CIDR.
-func (c *ClusterPlan) nextBlock(j int) (netip.Prefix, error) {
-	own := c.Nodes[j].PodCIDR
-	parent := c.Nodes[(j+1)%len(c.Nodes)].PodCIDR
-	if len(c.Nodes) == 1 {
-		parent = subnet(c.PodCIDR, own.Bits(), 1<<(own.Bits()-c.PodCIDR.Bits())-1)
-	}
-
-	allocated := len(c.Nodes[j].Pods)
-	if parent.Bits() > podBlockBits || allocated >= 1<<(podBlockBits-parent.Bits()) {
-		return parent, fmt.Errorf("%w: cluster %s: pod CIDR %s has no further block for node %s, which has %d",
-			ErrInvalid, c.Name, c.PodCIDR, c.Nodes[j].Name, allocated)
-	}
-	return subnet(parent, podBlockBits, allocated), nil
 }
 
 // pool returns a separate CIDR for pods. It is derived from the cluster's CIDRs, so clusters with equal CIDRs get equal

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 
@@ -58,7 +57,7 @@ func TestNewPlan_Networks(t *testing.T) {
 func TestCNIConfig_Policies(t *testing.T) {
 	for _, c := range mustPlan(t, networkConfig()).Clusters {
 		c.Policies = true
-		if got := cniConfig(c, c.Nodes[0]); !strings.Contains(got, `"type": "ptp"`) || strings.Contains(got, `"type": "bridge"`) {
+		if got := cniConfig(c, c.Nodes[0]); !strings.Contains(got, `"type": "ptp`) || strings.Contains(got, `"type": "bridge"`) {
 			t.Errorf("%s: %s", c.Name, got)
 		}
 	}
@@ -83,34 +82,25 @@ func TestNodeCIDRs(t *testing.T) {
 	}
 }
 
+// TestNextBlock gives one node every free block.
 func TestNextBlock(t *testing.T) {
-	for _, row := range []struct {
-		name   string
-		pods   string
-		nodes  int
-		blocks string
-	}{
-		{"out of the next node's podCIDR", "10.1.0.0/16", 2, "10.1.1.0/26 10.1.1.64/26 10.1.1.128/26 10.1.1.192/26"},
-		{"one node alone", "10.1.0.0/16", 1, "10.1.255.0/26 10.1.255.64/26 10.1.255.128/26 10.1.255.192/26"},
-		{"a small CIDR", "10.1.0.0/22", 2, "10.1.0.64/26"},
-	} {
-		t.Run(row.name, func(t *testing.T) {
-			cfg := Config{Lab: "x", Dir: "/d", Clusters: []Cluster{{Name: "c", Network: Blocks, Nodes: make([]Node, row.nodes),
-				PodCIDR: netip.MustParsePrefix(row.pods), ServiceCIDR: netip.MustParsePrefix("10.2.0.0/16")}}}
-			c := mustPlan(t, cfg).Clusters[0]
-			var err error
-			for err == nil {
-				var block netip.Prefix
-				if block, err = c.nextBlock(0); err == nil {
-					c.Nodes[0].Pods = append(c.Nodes[0].Pods, block)
-				}
-			}
+	cfg := networkConfig()
+	cfg.Clusters[1].PodCIDR = netip.MustParsePrefix("10.101.0.0/19")
+	c := mustPlan(t, cfg).Clusters[1]
+	node := &c.Nodes[0]
+	taken := []netip.Prefix{node.PodCIDR, node.Pods[0], c.Nodes[1].Pods[0], c.Nodes[2].Pods[0]}
 
-			want := strings.Fields(row.blocks)
-			got := strings.Fields(strings.NewReplacer("{", "", "}", "", ",", "").Replace(nftSet(c.Nodes[0].Pods)))
-			if !slices.Equal(got, want) || !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "no further block") {
-				t.Errorf("%s: got %v, then %v; want %v", row.name, got, err, want)
-			}
-		})
+	block, err := c.nextBlock(0)
+	for ; err == nil; block, err = c.nextBlock(0) {
+		if overlapsAny(block, taken) || !c.Pods.Contains(block.Addr()) {
+			t.Fatalf("block %s is taken, or outside of %s", block, c.Pods)
+		}
+		taken = append(taken, block)
+		node.Pods = append(node.Pods, block)
+	}
+
+	const want = 128 - 4 - 1 // without its podCIDR, which has the second node's block, and the third node's block
+	if len(node.Pods) != want || !errors.Is(err, ErrInvalid) {
+		t.Errorf("got %d blocks and then %v, want %d", len(node.Pods), err, want)
 	}
 }

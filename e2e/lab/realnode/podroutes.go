@@ -3,7 +3,6 @@
 package realnode
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -14,19 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// routePods installs, on the attached node, a route to a pod CIDR of owner. The owner itself has a route per pod and,
-// with network Blocks, gets a blackhole route for unused addresses.
+// routePods installs, on the attached node, a route to a pod CIDR of owner.
 func routePods(h *netlink.Handle, attachment nodeAttachment, owner NodePlan, pods netip.Prefix) error {
-	if owner.Name != attachment.node.Name {
-		return replaceRoute(h, nodeDevice, pods, owner.Addr)
+	if attachment.cluster.Network == Blocks {
+		return addBlockRoute(h, attachment.node, owner, pods)
 	}
-	if attachment.cluster.Network != Blocks {
-		return nil
+	if owner.Name == attachment.node.Name {
+		return nil // the CNI plugin routes the node's own pods
 	}
-	if err := h.RouteReplace(&netlink.Route{Dst: prefixToIPNet(pods), Type: unix.RTN_BLACKHOLE}); err != nil {
-		return fmt.Errorf("add route to drop packets for %s: %w", pods, err)
-	}
-	return nil
+	return replaceRoute(h, nodeDevice, pods, owner.Addr)
 }
 
 const (
@@ -103,7 +98,7 @@ func hardwareAddr(network Network, n NodePlan) net.HardwareAddr {
 
 // AddBlock adds a block to a running node of a cluster with network Blocks. New pods on the node get their IPs from it.
 // announce is called after the other nodes have a route to the block and before any pod uses it.
-func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block netip.Prefix) error) (netip.Prefix, error) {
+func (ns *Nodes) AddBlock(node string, announce func(block netip.Prefix) error) (netip.Prefix, error) {
 	none := netip.Prefix{}
 	dir := ns.state.Config.Dir
 	unlock, err := lockFile(filepath.Join(dir, "blocks.lock"))
@@ -146,7 +141,10 @@ func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block 
 		return none, err
 	}
 
-	return block, ns.useBlock(ctx, c, c.Nodes[j], block)
+	if err := replaceFile(filepath.Join(ns.Dir(node), blockFile), []byte(block.String())); err != nil {
+		return none, fmt.Errorf("let node %s use block %s: %w", node, block, err)
+	}
+	return block, nil
 }
 
 // routeBlock installs the route to a block on all running nodes.
@@ -170,26 +168,6 @@ func (ns *Nodes) routeBlock(c ClusterPlan, owner NodePlan, block netip.Prefix) e
 		if err != nil {
 			return fmt.Errorf("node %s: %w", n.Name, err)
 		}
-	}
-
-	return nil
-}
-
-// useBlock updates the node's nftables rules and its files, which persist across reboots.
-func (ns *Nodes) useBlock(ctx context.Context, c ClusterPlan, n NodePlan, block netip.Prefix) error {
-	if err := writeFiles(ns.Dir(n.Name), map[string]string{"network.nft": networkRules(c, n)}); err != nil {
-		return err
-	}
-
-	load, err := ns.Command(ctx, n.Name, "nft", "-f", nodePath("network.nft"))
-	if err != nil {
-		return err
-	}
-	if out, err := load.CombinedOutput(); err != nil {
-		return fmt.Errorf("load the rules of node %s: %w: %s", n.Name, err, out)
-	}
-	if err := replaceFile(filepath.Join(ns.Dir(n.Name), blockFile), []byte(block.String())); err != nil {
-		return fmt.Errorf("let node %s use block %s: %w", n.Name, block, err)
 	}
 
 	return nil

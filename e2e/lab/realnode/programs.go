@@ -189,6 +189,7 @@ func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, erro
 func nodeScripts() map[string]string {
 	return map[string]string{
 		"cni/" + newestBlock:   newestBlockScript,
+		"cni/" + blockPlugin:   blockPluginScript,
 		"bin/iptables":         xtablesScript,
 		"bin/iptables-save":    xtablesScript,
 		"bin/iptables-restore": xtablesScript,
