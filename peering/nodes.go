@@ -17,6 +17,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/podcidr"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/peering/link"
 	"github.com/spillway-dev/spillway/peering/network"
@@ -55,6 +56,7 @@ type Node struct {
 	Addresses         *address.Table    // maps the peer's pod IPs to their local aliases; nil means no translation
 	OwnAddresses      *address.Table    // maps local addresses to their aliases in the peer; nil means no translation
 	OwnPods           []netip.Prefix    // sorted CIDRs that contain only local pods; empty while unknown
+	PodCIDRs          podcidr.Set       // decide what an ipBlock means for twins
 	Networks          []address.Alias   // borrow.networks that the peer has accepted, with its aliases
 	HomeZones         bool              // the Peering has borrow.dnsZones
 	HomeAPI           netip.AddrPort    // where the peer's pods reach the local API server; invalid if they cannot

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/podcidr"
 	"github.com/spillway-dev/spillway/peering/link"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -69,6 +70,7 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	last.Addresses = network.PeerAddressTable(&p.Spec, c.network.KnownCIDRs()...)
 	last.OwnAddresses = network.LocalAddressTable(&p.Spec)
 	last.OwnPods = network.OwnPods(p)
+	last.PodCIDRs = podcidr.Of(p)
 	last.HomeAPI = network.OwnAPI(p, last.OwnAddresses)
 	last.TunnelDown = tunnelDown
 	last.Networks = network.OwnNetworks(p)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/podcidr"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/provider/kubelet"
 	"github.com/spillway-dev/spillway/reflector"
@@ -72,6 +73,8 @@ type Peer struct {
 	OwnAddresses *address.Table
 	// OwnPods are the sorted CIDRs that contain only pods of this cluster. It is empty while they are unknown.
 	OwnPods []netip.Prefix
+	// PodCIDRs decide what an ipBlock of a NetworkPolicy means for twins.
+	PodCIDRs podcidr.Set
 	// Networks are the networks that twins reach through this cluster, with the peer's aliases for them. HomeZones is true
 	// if this cluster also resolves DNS zones for them.
 	Networks  []address.Alias

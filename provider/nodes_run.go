@@ -156,7 +156,7 @@ func (n *Nodes) reflectorStateLocked(v *runningPeer) reflector.State {
 	peer := &v.peer
 	return reflector.State{
 		Namespaces: peer.Namespaces, NodeIPs: n.hostIPsLocked(), Addresses: peer.Addresses,
-		OwnAddresses: peer.OwnAddresses, OwnPods: peer.OwnPods, HomeAPI: peer.HomeAPI,
+		OwnAddresses: peer.OwnAddresses, OwnPods: peer.OwnPods, PodCIDRs: peer.PodCIDRs, HomeAPI: peer.HomeAPI,
 		Networks: peer.Networks, HomeZones: peer.HomeZones, HostnameOverride: portability.SupportsHostnameOverride(peer.Version),
 		Nameservers: peer.Nameservers, ClusterDomain: peer.ClusterDomain, IngressClass: peer.IngressClass,
 		NoIngressToNames: peer.NoIngressToNames, Lost: peer.Lost, Since: peer.Since, Pools: pools, Offers: offers,

@@ -132,7 +132,8 @@ func components() []component {
 		{"internal/rules/portability", []string{"peering/v1alpha1", "reflector/translate"}, "portability is pure: the controller and the CLI share it"},
 		{"internal/network/proxydial", nil, library},
 		{"cmd/spillwayd/internal/predelete", []string{"peering/v1alpha1"}, "predelete only lists Peerings"},
-		{"internal/rules/reachability", []string{"peering/v1alpha1"},
+		{"internal/rules/podcidr", []string{"peering/v1alpha1"}, "podcidr is pure: the reflector and the warnings share it"},
+		{"internal/rules/reachability", []string{"internal/rules/podcidr", "peering/v1alpha1", "reflector/translate"},
 			"reachability finds what would cut off offloaded pods, and does not place them"},
 		{"internal/runtime/recovery", []string{"internal/runtime/metrics"}, library},
 		{"internal/rules/residency", []string{"peering/v1alpha1"},
@@ -158,6 +159,7 @@ func components() []component {
 		{"internal/rules/volumes", []string{"peering/v1alpha1", "reflector/translate"},
 			"volumes is pure: the controller and the CLI share it"},
 		{"peering", []string{
+			"internal/rules/podcidr",
 			"internal/network/address", "internal/rules/invitation", "internal/rules/nodepool", "internal/rules/podstatus",
 			"internal/rules/residency", "internal/rules/volumes", "internal/runtime/exposition", "internal/runtime/httpserver",
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "internal/runtime/statuspatch",
@@ -211,6 +213,7 @@ func components() []component {
 		}, "tenant creates the objects of a tenant and never connects to the consumer"},
 		{"peering/v1alpha1", nil, "the API types do not depend on their users"},
 		{"provider", []string{
+			"internal/rules/podcidr",
 			"internal/network/address", "internal/network/proxydial", "internal/rules/nodepool", "internal/rules/podstatus",
 			"internal/rules/portability", "internal/rules/residency", "internal/runtime/exposition", "internal/runtime/httpserver",
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "peering/v1alpha1", "reflector",
@@ -249,6 +252,7 @@ func components() []component {
 			"reflector/translate",
 		}, "copier is generic and imports no loop"},
 		{"reflector/internal/core", []string{
+			"internal/rules/podcidr",
 			"internal/network/address", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/residency",
 			"internal/runtime/fairqueue", "internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics",
 			"peering/v1alpha1", "reflector/translate",
@@ -274,7 +278,7 @@ func components() []component {
 			"internal/runtime/informer", "internal/rules/residency", "internal/runtime/serverclock", "internal/rules/volumes", "peering/v1alpha1",
 			"reflector/internal/copier", "reflector/internal/core", "reflector/translate",
 		}, "a reflector loop imports the core, and never another loop"},
-		{"reflector/translate", []string{"internal/rules/autoscaler", "internal/rules/podstatus", "peering/v1alpha1"},
+		{"reflector/translate", []string{"internal/rules/autoscaler", "internal/rules/podcidr", "internal/rules/podstatus", "peering/v1alpha1"},
 			"translate is pure: it builds a twin from a local object"},
 		{"tunnel", []string{
 			"internal/network/address", "internal/network/firewall", "internal/network/proxydial", "internal/runtime/recovery",

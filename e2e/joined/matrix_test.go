@@ -127,6 +127,10 @@ func (env *testEnv) expectAPIServerReachable(t *testing.T, from *caller, provide
 // https requests /version without verifying the server's certificate.
 func (c call) https() callResult {
 	client := http.Client{Timeout: requestTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	if c.Brief {
+		client.Timeout = briefTimeout
+	}
+
 	resp, err := client.Get("https://" + c.To.String() + "/version")
 	if err != nil {
 		return callResult{Error: err.Error()}

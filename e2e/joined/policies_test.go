@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
+	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
 // TestPolicies checks that a provider that enforces NetworkPolicies applies those of home. A policy must admit only the
@@ -26,7 +27,10 @@ func TestPolicies(t *testing.T) {
 	env := sharedEnv(t)
 	ns := env.createNamespace(t, "server", "guest", "other")
 	server := env.createPods(t, ns, "server", far, 1)[0]
-	atHome := func(pod *corev1.Pod) { pod.Name += "-stays" }
+	atHome := func(pod *corev1.Pod) {
+		pod.Name += "-stays"
+		pod.Spec.Containers[0].Ports = []corev1.ContainerPort{{Name: "echo", ContainerPort: podPort}}
+	}
 	guests := append(env.createPods(t, ns, "guest", far, 1), env.createPods(t, ns, "guest", "", 1, atHome)...)
 	others := append(env.createPods(t, ns, "other", far, 1), env.createPods(t, ns, "other", "", 1, atHome)...)
 	remote := env.remoteNamespace(t, far, ns)
@@ -86,8 +90,70 @@ func TestPolicies(t *testing.T) {
 	}
 
 	awaitAccess("the policy is enforced", want)
-	if err := policies.Delete(t.Context(), "guests", metav1.DeleteOptions{}); err != nil {
+
+	if podNetwork(0) == realnode.Blocks {
+		env.applyPolicy(t, ns, "pod-cidr", "podSelector: {matchLabels: {app: server}}, ingress: [{from: [{ipBlock: {cidr: 10.1.0.0/16}}]}]")
+		awaitAccess("the pod CIDR admits all pods", map[*caller]bool{others[0]: true, others[1]: true})
+		env.expectNodesReach(t, server)
+		env.expectEgressRulesFollow(t, ns, others[0], guests[1])
+	}
+
+	if err := policies.DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	awaitAccess("all pods are admitted again", map[*caller]bool{guests[0]: true, others[0]: true, others[1]: true})
+}
+
+func (env *testEnv) applyPolicy(t *testing.T, namespace, name, spec string) {
+	t.Helper()
+	const policy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {namespace: %s, name: %s}\nspec: {%s}\n"
+	if err := env.lab.Cluster(east).Apply(t.Context(), fmt.Appendf(nil, policy, namespace, name, spec)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// expectNodesReach checks that the host network of each node at home reaches a pod.
+func (env *testEnv) expectNodesReach(t *testing.T, server *caller) {
+	t.Helper()
+	for _, node := range env.clusters[east].Nodes {
+		framework.Eventually(t, waitTimeout, node+" reaches "+server.pod, func(ctx context.Context) error {
+			conn, err := env.lab.RealNodes().Dial(ctx, node, netip.AddrPortFrom(server.addr, podPort).String())
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		})
+	}
+}
+
+// expectEgressRulesFollow lets a twin in far reach first only the API server's endpoint, and then only a named port of a
+// guest at home.
+func (env *testEnv) expectEgressRulesFollow(t *testing.T, namespace string, twin, guest *caller) {
+	t.Helper()
+	api, err := env.clusters[east].Kube.DiscoveryV1().EndpointSlices("default").Get(t.Context(), "kubernetes", metav1.GetOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	toAPI := call{Proto: "https", To: netip.AddrPortFrom(env.aliasOf(t, far, east, netip.MustParseAddr("10.2.0.1")), 443)}
+	toGuest := call{Proto: "tcp", To: netip.AddrPortFrom(env.aliasOf(t, far, east, guest.addr), podPort), Size: 10, Brief: true}
+	for _, step := range []struct {
+		rule            string
+		allowed, denied call
+	}{
+		{fmt.Sprintf("to: [{ipBlock: {cidr: %s/32}}], ports: [{port: %d}]", api.Endpoints[0].Addresses[0], *api.Ports[0].Port), toAPI, toGuest},
+		{"to: [{podSelector: {matchLabels: {app: guest}}}], ports: [{port: echo}]", toGuest, toAPI},
+	} {
+		step.denied.Brief = true
+		env.applyPolicy(t, namespace, "out", "podSelector: {matchLabels: {app: other}}, policyTypes: [Egress], egress: [{"+step.rule+"}]")
+		framework.Eventually(t, waitTimeout, "the twin follows the rule "+step.rule, func(context.Context) error {
+			if twin.call(step.denied).Error == "" {
+				return fmt.Errorf("it reaches %s", step.denied.To)
+			}
+			if problem := twin.call(step.allowed).Error; problem != "" {
+				return errors.New(problem)
+			}
+			return nil
+		})
+	}
 }

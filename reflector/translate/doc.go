@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/podcidr"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -170,6 +171,18 @@ type Env struct {
 	// HomeRanges returns CIDRs, as home sees them, that contain only addresses that HomePods could return. A policy
 	// that selects all pods uses these CIDRs, so that it does not change with every pod. It is nil if they are unknown.
 	HomeRanges func() []netip.Prefix
+
+	// HomePorts returns the named ports of the pods that HomePods matches. If nil, there are none.
+	HomePorts func(namespace string, pods labels.Selector) []PodPort
+
+	// PodCIDRs decide whether an ipBlock means twins. With the zero value, it matches them by their IPs at home.
+	PodCIDRs podcidr.Set
+
+	// NodeTunnels returns the tunnel addresses of the real nodes at home. If nil, they have none.
+	NodeTunnels func() []NodeTunnel
+
+	// APIServer returns home's API server, or the zero value if twins cannot reach it. It may be nil.
+	APIServer func() APIServer
 
 	// Namespaces returns the names of the matching namespaces at home. If nil, there are none.
 	Namespaces func(labels.Selector) []string

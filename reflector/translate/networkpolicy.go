@@ -17,7 +17,11 @@ import (
 //     by CIDR if all pods are selected (env.HomeRanges).
 //   - Namespace selectors are resolved at home (env.Namespaces) and replaced with the names of the tenant namespaces.
 //     Egress to kube-system at home, where DNS runs, also allows egress to the peer's kube-system.
-//   - IP blocks are translated from home's addresses (env.Views).
+//   - IP blocks are translated from home's addresses (env.Views). One that covers home's pod CIDRs also matches twins,
+//     and one that leaves them out does not (env.PodCIDRs). One with a node's tunnel address matches that node
+//     (env.NodeTunnels).
+//   - Egress to the API server is allowed if the policy allows one of its endpoints (env.APIServer).
+//   - Named egress ports are resolved for the pods at home (env.HomePorts).
 //
 // If the meaning cannot be preserved, the twin allows less, never more. Pods on other virtual nodes are never listed,
 // because two peers of a cluster need not reach each other. A rule's selector that uses unreflected labels matches no
@@ -37,6 +41,9 @@ func NetworkPolicy(local *networkingv1.NetworkPolicy, env Env) *networkingv1.Net
 	if env.Views != nil {
 		t.views = env.Views()
 	}
+	if env.APIServer != nil {
+		t.api = env.APIServer()
+	}
 
 	for i := range local.Spec.Ingress {
 		rule := &local.Spec.Ingress[i]
@@ -50,11 +57,8 @@ func NetworkPolicy(local *networkingv1.NetworkPolicy, env Env) *networkingv1.Net
 	t.egress = true
 	for i := range local.Spec.Egress {
 		rule := &local.Spec.Egress[i]
-		if to, ok := t.peers(rule.To); ok {
-			twin.Spec.Egress = append(twin.Spec.Egress, networkingv1.NetworkPolicyEgressRule{
-				Ports: rule.DeepCopy().Ports, To: to,
-			})
-		}
+		twin.Spec.Egress = append(twin.Spec.Egress, t.egressRules(rule)...)
+		twin.Spec.Egress = append(twin.Spec.Egress, t.namedPortRules(rule)...)
 	}
 
 	return twin
@@ -90,8 +94,8 @@ func MatchesNamespace(policy *networkingv1.NetworkPolicy, namespace labels.Set) 
 	})
 }
 
-// SelectsPods reports whether any rule of the policy has a podSelector or namespaceSelector. Only then does the twin
-// depend on the pods at home.
+// SelectsPods reports whether any rule of the policy has a podSelector or namespaceSelector. The twin then
+// depends on the pods at home.
 func SelectsPods(policy *networkingv1.NetworkPolicy) bool {
 	return slices.ContainsFunc(peersOf(policy), func(p networkingv1.NetworkPolicyPeer) bool {
 		return p.NamespaceSelector != nil || p.PodSelector != nil
@@ -114,6 +118,7 @@ type policyTranslator struct {
 	Env
 	namespace string // the policy's namespace at home
 	views     []View
+	api       APIServer
 	egress    bool // whether egress rules are being translated
 }
 
@@ -126,11 +131,13 @@ func (t *policyTranslator) peers(local []networkingv1.NetworkPolicyPeer) (twins 
 
 	for i := range local {
 		if local[i].IPBlock != nil {
-			twins = append(twins, t.ipBlockPeers(local[i].IPBlock)...)
+			twins = append(twins, t.ipBlockPeers(t.exceptOffloadedPods(local[i].IPBlock))...)
 		} else {
 			twins = append(twins, t.selectorPeers(&local[i])...)
 		}
 	}
+
+	twins = slices.Concat(twins, t.podCIDRPeers(local), t.nodePeers(local))
 	return twins, len(twins) > 0
 }
 
@@ -255,20 +262,12 @@ func (t *policyTranslator) homePodAddresses(namespaces []string, pods labels.Sel
 	for _, ns := range namespaces {
 		for _, a := range t.HomePods(ns, pods) {
 			a = a.Unmap().WithZone("")
-			if slices.ContainsFunc(exclude, func(r netip.Prefix) bool { return r.Contains(a) }) {
-				continue
-			}
-			if t.MapOwn != nil {
-				a = t.MapOwn(a)
-			}
-			if a.IsValid() {
+			if !slices.ContainsFunc(exclude, func(r netip.Prefix) bool { return r.Contains(a) }) {
 				out = append(out, a)
 			}
 		}
 	}
-
-	slices.SortFunc(out, netip.Addr.Compare)
-	return slices.Compact(out)
+	return t.aliasesOf(out)
 }
 
 // isReflectedSelector reports whether a selector uses only reflected labels, so that it matches twins exactly as it
@@ -284,6 +283,9 @@ func isReflectedSelector(s *metav1.LabelSelector) bool {
 	}
 	return !slices.ContainsFunc(s.MatchExpressions, usesUnreflectedLabel)
 }
+
+// KeepsLabel reports whether a selector on a label matches a twin as it matches its pod.
+func KeepsLabel(key string) bool { return isReflectedLabel(key) }
 
 func usesUnreflectedLabel(r metav1.LabelSelectorRequirement) bool { return !isReflectedLabel(r.Key) }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/podcidr"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -108,6 +109,8 @@ type State struct {
 	Addresses, OwnAddresses *address.Table
 	// OwnPods are the CIDRs of home that contain only pod IPs, sorted. They stand for all pods in NetworkPolicies.
 	OwnPods []netip.Prefix
+	// PodCIDRs decide what an ipBlock of a NetworkPolicy means for twins.
+	PodCIDRs podcidr.Set
 	// Networks are the networks that twins reach through home, with the peer's aliases for them. HomeZones is true if home
 	// also resolves DNS zones for them.
 	Networks  []address.Alias

@@ -81,7 +81,7 @@ func affectedKinds(before, after *State) (out []Kind) {
 	}
 
 	cidrsChanged := !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.OwnPods, after.OwnPods) ||
-		!slices.Equal(before.Networks, after.Networks)
+		!slices.Equal(before.Networks, after.Networks) || !before.PodCIDRs.Equal(after.PodCIDRs)
 	nameserversChanged := !slices.Equal(before.Nameservers, after.Nameservers) // policies that allow DNS must allow the nameservers
 	if ownChanged || cidrsChanged || nameserversChanged {
 		out = append(out, KindNetworkPolicy)

@@ -2,6 +2,7 @@ package objects
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,7 +27,8 @@ type Controller struct {
 	ingresses      *copier.Copier[*networkingv1.Ingress]
 	policies       *copier.Copier[*networkingv1.NetworkPolicy]
 
-	pods             *homePodCache
+	pods             *lazyCache[*corev1.Pod]
+	nodes            *lazyCache[*corev1.Node]
 	externalReported atomic.Bool // ExternalEndpoints has returned a known result
 }
 
@@ -34,10 +36,11 @@ type Controller struct {
 func New(home *core.Home) *Controller {
 	c := &Controller{home: home}
 	c.pods = newHomePodCache(c)
+	c.nodes = newHomeNodeCache(c)
 	c.configMaps = register(home, configMapConfig())
 	c.secrets = register(home, secretConfig())
 	c.services = register(home, c.serviceConfig())
-	c.endpointSlices = register(home, endpointSliceConfig())
+	c.endpointSlices = register(home, c.endpointSliceConfig())
 	c.ingresses = register(home, ingressConfig())
 	c.policies = register(home, c.networkPolicyConfig())
 	register(home, (&pdbTracker{home: home, decreasingSince: map[core.Key]time.Time{}}).config())
@@ -50,8 +53,13 @@ func register[T informer.Object](home *core.Home, cfg copier.Config[T]) *copier.
 	return c
 }
 
-// Run watches the pods that NetworkPolicies select, from when the first policy needs them until ctx is canceled.
-func (c *Controller) Run(ctx context.Context) { c.pods.run(ctx) }
+// Run watches the pods and nodes that NetworkPolicies match, from when the first policy needs them until ctx is canceled.
+func (c *Controller) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { c.nodes.run(ctx) })
+	c.pods.run(ctx)
+	wg.Wait()
+}
 
 // OnNamespaceChange enqueues the objects that depend on the labels of namespaces.
 func (c *Controller) OnNamespaceChange() { c.enqueueNamespacePolicies(anyPolicy) }

@@ -17,7 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-func endpointSliceConfig() copier.Config[*discoveryv1.EndpointSlice] {
+func (c *Controller) endpointSliceConfig() copier.Config[*discoveryv1.EndpointSlice] {
 	return copier.Config[*discoveryv1.EndpointSlice]{
 		Kind:    core.KindEndpointSlice,
 		CopyAll: true,
@@ -31,6 +31,7 @@ func endpointSliceConfig() copier.Config[*discoveryv1.EndpointSlice] {
 			return c.DiscoveryV1().EndpointSlices(namespace)
 		},
 		Indexers:      cache.Indexers{indexExternalEndpoints: externalEndpointIndex},
+		OnChange:      c.onEndpointSliceChange,
 		Translate:     translate.EndpointSlice,
 		Equal:         translate.EndpointSliceEqual,
 		NeedsRecreate: translate.EndpointSliceReplace,
@@ -94,6 +95,8 @@ func externalAddresses(slice *discoveryv1.EndpointSlice) []netip.Addr {
 // summarizeEndpointSlice keeps the external addresses, so that running pods do not lose access to them while the
 // EndpointSlice is loaded.
 func summarizeEndpointSlice(stub, full *discoveryv1.EndpointSlice) {
+	keepAPIEndpoints(stub, full)
+
 	const maxAddresses = 100
 	if addresses := externalAddresses(full); len(addresses) > 0 {
 		stub.Endpoints = make([]discoveryv1.Endpoint, 1)

@@ -56,11 +56,12 @@ func summarizeNetworkPolicy(stub, full *networkingv1.NetworkPolicy) {
 	}
 }
 
-// indexSelectsNamespaces indexes, under "", the NetworkPolicies that have a namespace selector.
+// indexSelectsNamespaces indexes, under "", the NetworkPolicies whose copies may depend on other namespaces.
 const indexSelectsNamespaces = "selects namespaces"
 
 func namespaceSelectorIndex(obj any) ([]string, error) {
-	if translate.SelectsNamespaces(obj.(*networkingv1.NetworkPolicy)) {
+	policy := obj.(*networkingv1.NetworkPolicy)
+	if translate.SelectsNamespaces(policy) || translate.HasIPBlock(policy) || translate.ResolvesPortsEverywhere(policy) {
 		return []string{""}, nil
 	}
 	return nil, nil
@@ -93,11 +94,16 @@ func (c *Controller) isIsolated(p *core.Pair, namespace string, pod labels.Set) 
 
 // isPolicyReady reports whether the caches that are needed to translate a policy have synced.
 func (c *Controller) isPolicyReady(policy *networkingv1.NetworkPolicy) bool {
-	if !translate.SelectsPods(policy) {
-		return true
+	ready := true
+	if translate.SelectsPods(policy) || translate.ResolvesPortsEverywhere(policy) {
+		c.pods.request()
+		ready = c.pods.HasSynced()
 	}
-	c.pods.request()
-	return c.pods.HasSynced()
+	if translate.HasIngressIPBlock(policy) {
+		c.nodes.request()
+		ready = ready && c.nodes.HasSynced()
+	}
+	return ready
 }
 
 // onPolicyChange enqueues the pods of a policy's namespace, because their twins have a label that says whether they are
@@ -115,7 +121,7 @@ func (c *Controller) onPolicyChange(before, after *networkingv1.NetworkPolicy) {
 	})
 }
 
-// enqueueNamespacePolicies enqueues the matching policies among those with a namespace selector.
+// enqueueNamespacePolicies enqueues the matching policies in indexSelectsNamespaces.
 func (c *Controller) enqueueNamespacePolicies(matches func(*networkingv1.NetworkPolicy) bool) {
 	for _, policy := range c.policies.Local.Index(indexSelectsNamespaces, "") {
 		if matches(policy) {
@@ -124,7 +130,7 @@ func (c *Controller) enqueueNamespacePolicies(matches func(*networkingv1.Network
 	}
 }
 
-// anyPolicy matches all policies with a namespace selector. They are few, and namespaces rarely change.
+// anyPolicy matches all policies in indexSelectsNamespaces. They are few, and namespaces rarely change.
 func anyPolicy(*networkingv1.NetworkPolicy) bool { return true }
 
 // enqueuePolicy enqueues a policy after policyDebounce.
@@ -159,6 +165,10 @@ func (c *Controller) policyEnv(ns *core.RemoteNamespace, env *translate.Env) {
 	env.HomeRanges = func() []netip.Prefix { return ns.Pair.State().OwnPods }
 	env.Views = func() []translate.View { return views(ns.Pair) }
 	env.HomePods = c.podAddresses
+	env.HomePorts = c.podPorts
+	env.PodCIDRs = ns.Pair.State().PodCIDRs
+	env.NodeTunnels = c.nodeTunnels
+	env.APIServer = func() translate.APIServer { return c.apiServer(ns.Pair) }
 	env.Namespaces = c.selectNamespaces
 
 	env.TenantNamespace = func(local string) (string, bool) {

@@ -25,7 +25,7 @@ func TestStubs_KeepDependencies(t *testing.T) {
 	}
 
 	var slice discoveryv1.EndpointSlice
-	endpointSliceConfig().Summarize(&slice,
+	new(Controller).endpointSliceConfig().Summarize(&slice,
 		&discoveryv1.EndpointSlice{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{
 			{Addresses: []string{"10.9.0.1"}}, {Addresses: []string{"10.1.0.7"}, NodeName: new("worker")},
 		}})
