@@ -1,6 +1,6 @@
 // Package reachability finds the traffic that a pod loses when it runs in a peer: that of cloud load balancers that
-// target pod IPs, and that which Cilium allows by pod labels. Load reads a Snapshot from the API server. Everything
-// else is pure, so that Migrations, bursts and the CLI come to the same result.
+// target pod IPs, and that which a network policy allows only at home. Load reads a Snapshot from the API server.
+// Everything else is pure, so that Migrations, bursts and the CLI come to the same result.
 package reachability
 
 import (
@@ -12,6 +12,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/spillway-dev/spillway/internal/rules/podcidr"
 )
 
 // maxListed is the number of findings that Summarize spells out.
@@ -33,10 +35,13 @@ type Snapshot struct {
 	services        map[string][]service            // by namespace
 	loadBalancers   map[types.NamespacedName]string // by Service: the load balancer that targets its pod IPs
 	namespaceLabels map[string]map[string]string
-	labelRules      []rule                    // rules that allow pods by labels; empty without Cilium
+	labelRules      []rule                    // rules that allow pods by labels
 	cidrRules       map[ruleScope][]rule      // rules that allow addresses
 	podCIDRs        map[string][]netip.Prefix // by peer, as this cluster sees them
-	skipped         []string                  // resources that were not read in full
+	cilium          bool
+	networkPolicies []networkPolicy
+	providers       map[string]podcidr.Set // by name
+	skipped         []string               // resources that were not read in full
 }
 
 // Check returns what would cut off any of the pods in any of the peers. Advisory findings come last.
@@ -45,6 +50,7 @@ func (s *Snapshot) Check(pods []*corev1.Pod, peers []string) []Finding {
 		return nil
 	}
 	findings := s.checkPolicies(pods, peers)
+	findings = append(findings, s.checkMeaning(pods, peers)...)
 	for _, pod := range pods {
 		findings = append(findings, s.checkLoadBalancers(pod)...)
 	}

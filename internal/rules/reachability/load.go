@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
+	"github.com/spillway-dev/spillway/internal/rules/podcidr"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -37,7 +38,8 @@ const (
 // allowUnreachable stays Pending until the check succeeds.
 func Load(ctx context.Context, client rest.Interface, namespaces ...string) (*Snapshot, error) {
 	s := &Snapshot{services: map[string][]service{}, loadBalancers: map[types.NamespacedName]string{},
-		namespaceLabels: map[string]map[string]string{}, cidrRules: map[ruleScope][]rule{}, podCIDRs: map[string][]netip.Prefix{}}
+		namespaceLabels: map[string]map[string]string{}, cidrRules: map[ruleScope][]rule{}, podCIDRs: map[string][]netip.Prefix{},
+		providers: map[string]podcidr.Set{}}
 	l := &loader{client: client, namespaces: namespaces, snapshot: s}
 	l.loadLoadBalancers(ctx)
 	l.loadPolicies(ctx)
@@ -88,18 +90,15 @@ func (l *loader) loadLoadBalancers(ctx context.Context) {
 func (l *loader) loadPolicies(ctx context.Context) {
 	s := l.snapshot
 	served := l.discover(ctx, ciliumAPI)
-	if !served["ciliumnodes"] {
-		return
-	}
-
-	l.listAll(ctx, networkingAPI, "networkpolicies", decode(s.addNetworkPolicy))
-	if served["ciliumnetworkpolicies"] {
+	s.cilium = served["ciliumnodes"]
+	l.loadNetworkPolicies(ctx)
+	if s.cilium && served["ciliumnetworkpolicies"] {
 		l.listAll(ctx, ciliumAPI, "ciliumnetworkpolicies", decode(s.addCiliumPolicy))
 	}
-	if served["ciliumclusterwidenetworkpolicies"] {
+	if s.cilium && served["ciliumclusterwidenetworkpolicies"] {
 		l.list(ctx, ciliumAPI, "ciliumclusterwidenetworkpolicies", decode(s.addCiliumPolicy))
 	}
-	if len(s.labelRules) == 0 {
+	if len(s.labelRules)+len(s.networkPolicies) == 0 {
 		return
 	}
 
@@ -111,6 +110,21 @@ func (l *loader) loadPolicies(ctx context.Context) {
 		}
 		s.namespaceLabels[name] = namespace.Labels
 	}
+}
+
+// loadNetworkPolicies reads those of all namespaces if it may. Only under Cilium can one in another namespace block a
+// Migration, so only there is the check incomplete for the owner of a namespace.
+func (l *loader) loadNetworkPolicies(ctx context.Context) {
+	s := l.snapshot
+	skipped := s.skipped
+	if l.list(ctx, networkingAPI, "networkpolicies", decode(s.addNetworkPolicy)) {
+		return
+	}
+
+	if !s.cilium {
+		s.skipped = skipped
+	}
+	l.listNamespaces(ctx, networkingAPI, "networkpolicies", decode(s.addNetworkPolicy))
 }
 
 // discover returns the resources of an API version. A list cannot tell: without permission it is forbidden even if

@@ -8,44 +8,61 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 func (s *Snapshot) addNetworkPolicy(p *networkingv1.NetworkPolicy) {
-	name := objectName("NetworkPolicy", &p.ObjectMeta)
-	subject := newSelector(&p.Spec.PodSelector, "").key()
-	add := func(direction string, peers []networkingv1.NetworkPolicyPeer, ports []networkingv1.NetworkPolicyPort) {
-		r := rule{ruleScope: ruleScope{p.Namespace, subject, direction}, policy: name}
-		for _, from := range ports {
-			r.ports = append(r.ports,
-				port{string(ptr.Deref(from.Protocol, corev1.ProtocolTCP)), from.Port.String(), ptr.Deref(from.EndPort, 0)})
-		}
-
-		if len(peers) == 0 {
-			r.blocks = allAddresses()
-		}
-
-		for _, peer := range peers {
-			pods := newSelector(peer.PodSelector, "")
-			switch {
-			case peer.IPBlock != nil:
-				r.blocks = append(r.blocks, ipBlock(*peer.IPBlock))
-			case peer.NamespaceSelector != nil:
-				r.selectors = append(r.selectors, append(pods, newSelector(peer.NamespaceSelector, namespaceLabelPrefix)...))
-			default:
-				r.selectors = append(r.selectors, pods.with(namespaceLabel, p.Namespace))
-			}
-		}
-		s.addRule(r)
+	policy := networkPolicy{
+		name:       objectName("NetworkPolicy", &p.ObjectMeta),
+		subject:    newSelector(&p.Spec.PodSelector, "").with(namespaceLabel, p.Namespace),
+		namesPeers: translate.SelectsPods(p) || translate.HasIPBlock(p) || translate.ResolvesPortsEverywhere(p),
 	}
 
 	// Some versions of Cilium enforce rules even if policyTypes omits their direction.
-	for _, r := range p.Spec.Ingress {
-		add(ingress, r.From, r.Ports)
+	enforcesAll := s.cilium || len(p.Spec.PolicyTypes) == 0
+	if enforcesAll || slices.Contains(p.Spec.PolicyTypes, networkingv1.PolicyTypeIngress) {
+		for _, r := range p.Spec.Ingress {
+			policy.rules = append(policy.rules, newRule(p, ingress, r.From, r.Ports))
+		}
+	}
+	if enforcesAll || slices.Contains(p.Spec.PolicyTypes, networkingv1.PolicyTypeEgress) {
+		for _, r := range p.Spec.Egress {
+			policy.rules = append(policy.rules, newRule(p, egress, r.To, r.Ports))
+		}
 	}
 
-	for _, r := range p.Spec.Egress {
-		add(egress, r.To, r.Ports)
+	for _, r := range policy.rules {
+		s.addRule(r)
 	}
+	s.networkPolicies = append(s.networkPolicies, policy)
+}
+
+func newRule(p *networkingv1.NetworkPolicy, direction string, peers []networkingv1.NetworkPolicyPeer,
+	ports []networkingv1.NetworkPolicyPort) rule {
+	subject := newSelector(&p.Spec.PodSelector, "").key()
+	r := rule{ruleScope: ruleScope{p.Namespace, subject, direction}, policy: objectName("NetworkPolicy", &p.ObjectMeta)}
+	for _, from := range ports {
+		r.ports = append(r.ports,
+			port{string(ptr.Deref(from.Protocol, corev1.ProtocolTCP)), from.Port.String(), ptr.Deref(from.EndPort, 0)})
+	}
+
+	if len(peers) == 0 {
+		r.blocks = allAddresses()
+	}
+
+	for _, peer := range peers {
+		pods := newSelector(peer.PodSelector, "")
+		switch {
+		case peer.IPBlock != nil:
+			r.blocks = append(r.blocks, ipBlock(*peer.IPBlock))
+		case peer.NamespaceSelector != nil:
+			r.selectors = append(r.selectors, append(pods, newSelector(peer.NamespaceSelector, namespaceLabelPrefix)...))
+		default:
+			r.selectors = append(r.selectors, pods.with(namespaceLabel, p.Namespace))
+		}
+	}
+	return r
 }
 
 // ciliumPolicy is a CiliumNetworkPolicy or a CiliumClusterwideNetworkPolicy.

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/podcidr"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -119,6 +120,14 @@ func (s *Snapshot) addRule(r rule) {
 }
 
 func (s *Snapshot) addPeering(p *v1alpha1.Peering) {
+	if p.Spec.Borrow != nil {
+		cidrs := podcidr.Of(p)
+		if s.cilium { // the pod source shows Cilium only if it also allocates the IPs
+			cidrs.Home = nil
+		}
+		s.providers[p.Name] = cidrs
+	}
+
 	tunnel := p.Spec.Tunnel
 	if tunnel == nil || tunnel.Remote == nil {
 		return
@@ -150,7 +159,7 @@ func (s *Snapshot) identity(pod *corev1.Pod) map[string]string {
 // checkPolicies finds the rules that allow the pods by labels only. A pod in a peer has no Cilium identity at home, so
 // only CIDRs match it. The check cannot know whether a connection is in use, or whether a policy applies to any pod.
 func (s *Snapshot) checkPolicies(pods []*corev1.Pod, peers []string) []Finding {
-	if len(s.labelRules) == 0 {
+	if !s.cilium || len(s.labelRules) == 0 {
 		return nil
 	}
 
@@ -192,8 +201,7 @@ func (r rule) finding(identities []map[string]string) (Finding, bool) {
 		allPods = true
 	}
 
-	onlyDNS := len(r.ports) > 0 && !slices.ContainsFunc(r.ports, func(p port) bool { return p.Port != "53" || p.EndPort != 0 })
-	if !allPods || (onlyDNS && r.direction == egress) {
+	if !allPods || r.isDNSEgress() {
 		return Finding{}, false
 	}
 
@@ -202,6 +210,11 @@ func (r rule) finding(identities []map[string]string) (Finding, bool) {
 		slices.ContainsFunc(identities, func(id map[string]string) bool { return id[namespaceLabel] == r.namespace })
 	return Finding{Problem: fmt.Sprintf("%s allows %s all pods at home", r.policy, r.direction),
 		Advisory: r.direction == ingress && !related}, true
+}
+
+func (r rule) isDNSEgress() bool {
+	onlyDNS := len(r.ports) > 0 && !slices.ContainsFunc(r.ports, func(p port) bool { return p.Port != "53" || p.EndPort != 0 })
+	return onlyDNS && r.direction == egress
 }
 
 // allowsCIDRs reports whether r, or other rules for the same pods and ports, allow all CIDRs. If the CIDRs are not

@@ -129,7 +129,7 @@ func (o *migrateOptions) addFlags(flags *pflag.FlagSet) {
 
 	flags.StringVar(&o.name, "name", "", "name of the Migration (default: generated, like web-to-cloud)")
 	flags.BoolVar(&o.allowUnreachable, "allow-unreachable", false,
-		"move pods even if a cloud load balancer, or a network policy under Cilium, would cut them off in the peer")
+		"move pods even if a cloud load balancer or a network policy would cut them off in the peer")
 	o.volumes.addFlags(flags)
 	console.DryRunVar(flags, &o.dryRun, "only print the moves, their dependencies and any blockers")
 	flags.BoolVarP(&o.yes, "yes", "y", false, "do not ask before volumes move to a peer whose autoscaler can delete their pods' nodes")
