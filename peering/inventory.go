@@ -37,6 +37,7 @@ func (c *Controller) reportAccess(ctx context.Context, p *v1alpha1.Peering, stat
 		c.queue.AddAfter(p.Name, inventoryRetryInterval) // without a virtual node, rule changes trigger no reconcile
 	}
 
+	status.UnenforcedPolicies = v1alpha1.UnenforcedPoliciesOf(p)
 	setAccess(p, status, node)
 	c.reportOpenPods(p, status)
 	if err := c.inventories.write(ctx, p, node.Inventory); err != nil {

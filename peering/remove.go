@@ -33,6 +33,7 @@ func (c *Controller) finalize(ctx context.Context, p *v1alpha1.Peering, borrows,
 		status.Nodes = nil
 		status.OpenNamespaces = nil
 		status.OpenServices = ""
+		status.UnenforcedPolicies = ""
 		status.Violations = nil
 		status.PodRestrictions = nil
 		status.OpenPodNamespaces = nil

@@ -347,6 +347,15 @@ const (
 	ReasonCloudIdentity   = "CloudIdentity"
 )
 
+// ConditionNetworkPoliciesKept of an OffloadPolicy is present, and False, only while a network policy that no peer
+// enforces may select its pods. It does not affect Ready. Reasons: GapNotAccepted (such pods stay out of at least one
+// peer), GapAccepted (they run in peers without the network policy).
+const (
+	ConditionNetworkPoliciesKept = "NetworkPoliciesKept"
+	ReasonGapNotAccepted         = "GapNotAccepted"
+	ReasonGapAccepted            = "GapAccepted"
+)
+
 // Reasons of the ConditionReady of an OffloadPolicy, which is True when the whole policy can be applied.
 const (
 	ReasonPolicyFollowed = "Followed"
@@ -367,7 +376,8 @@ type OffloadPolicyStatus struct {
 	// conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Bursting is True (Overflowed) while
 	// pods are in peers, and otherwise False (AtHome). ComingHome is True (Returning) while pods return, and otherwise
 	// False (NothingToReturn, or Held with the cause). Four more are present only while they are False: Readable, if a
-	// field cannot be parsed; IdentityKept, if pods in peers lack their cloud role; and, for when: Burst, Reachable, if a
+	// field cannot be parsed; IdentityKept, if pods in peers lack their cloud role; NetworkPoliciesKept, if a network
+	// policy cannot follow its pods; and, for when: Burst, Reachable, if a
 	// load balancer or a network policy would cut off the pods in a peer, and PodsPlaced, if the burst is stalled.
 	// +optional
 	// +listType=map

@@ -242,6 +242,17 @@ type Borrow struct {
 	// +kubebuilder:validation:items:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="a zone must be a DNS name in lower case, without a wildcard or a trailing dot, such as corp.internal"
 	DNSZones []string `json:"dnsZones,omitempty"`
 
+	// acceptUnenforcedPolicies lists up to 256 network policies without which pods may run in this peer. The policies of
+	// Calico, Cilium, Antrea and policy.networking.k8s.io do not follow a pod, so a new pod that an unlisted one may select
+	// does not go to the peer. An entry is RESOURCE.GROUP/NAMESPACE/NAME, RESOURCE.GROUP/NAME for a cluster-wide policy,
+	// RESOURCE.GROUP for a whole kind, or "*" for all. Defaults to none, or to all for a Peering from chart 0.4 or earlier.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MaxLength=400
+	// +kubebuilder:validation:items:XValidation:rule="self.matches('^([*]|[a-z]+policies[.][a-z0-9.]+(/[^/* ]+){0,2})$')",message="an entry must be * or a policy as spillway explain names it, such as networkpolicies.crd.projectcalico.org/shop/db"
+	AcceptUnenforcedPolicies []string `json:"acceptUnenforcedPolicies,omitzero"`
+
 	// imageMirrors rewrites the images of twins in this peer. At most 16. Those of an OffloadPolicy take precedence.
 	// +optional
 	// +listType=atomic
@@ -441,6 +452,11 @@ type PeeringStatus struct {
 	// openServices is the effective value of spec.borrow.openServices. Set only with borrow.
 	// +optional
 	OpenServices OpenServices `json:"openServices,omitempty"`
+
+	// unenforcedPolicies applies while spec.borrow.acceptUnenforcedPolicies is unset. KeepAtHome: no policy is accepted.
+	// Warn: all are, because the Peering is from chart 0.4 or earlier. Set only with borrow.
+	// +optional
+	UnenforcedPolicies UnenforcedPolicies `json:"unenforcedPolicies,omitempty"`
 
 	// openPodNamespaces lists the namespaces whose pods the peer may reach because of spec.borrow.openPods.
 	// +optional

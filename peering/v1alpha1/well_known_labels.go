@@ -98,7 +98,8 @@ const (
 	// LabelGuard marks guard pods. They run no containers, and use anti-affinity to keep other pods off virtual nodes.
 	LabelGuard = "spillway.dev/guard"
 
-	// LabelKeptAtHome marks a pod that would be offloaded, but needs a Secret or ConfigMap with OffloadDisabled, or a
+	// LabelKeptAtHome marks a pod that would be offloaded, but has a network policy that cannot follow it, or
+	// needs a Secret or ConfigMap with OffloadDisabled, or a
 	// PVC that cannot be used in a peer. AnnotationPlacement names the object.
 	LabelKeptAtHome = "spillway.dev/kept-at-home"
 

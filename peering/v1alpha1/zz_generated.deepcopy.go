@@ -80,6 +80,11 @@ func (in *Borrow) DeepCopyInto(out *Borrow) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.AcceptUnenforcedPolicies != nil {
+		in, out := &in.AcceptUnenforcedPolicies, &out.AcceptUnenforcedPolicies
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.ImageMirrors != nil {
 		in, out := &in.ImageMirrors, &out.ImageMirrors
 		*out = make([]ImageMirror, len(*in))

@@ -653,7 +653,8 @@ spec:
                   conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Bursting is True (Overflowed) while
                   pods are in peers, and otherwise False (AtHome). ComingHome is True (Returning) while pods return, and otherwise
                   False (NothingToReturn, or Held with the cause). Four more are present only while they are False: Readable, if a
-                  field cannot be parsed; IdentityKept, if pods in peers lack their cloud role; and, for when: Burst, Reachable, if a
+                  field cannot be parsed; IdentityKept, if pods in peers lack their cloud role; NetworkPoliciesKept, if a network
+                  policy cannot follow its pods; and, for when: Burst, Reachable, if a
                   load balancer or a network policy would cut off the pods in a peer, and PodsPlaced, if the burst is stalled.
                 items:
                   description: Condition contains details for one aspect of the current

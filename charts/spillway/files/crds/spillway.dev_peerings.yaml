@@ -152,6 +152,23 @@ spec:
                 description: 'borrow makes this cluster a consumer: the peer appears
                   in it as a virtual node.'
                 properties:
+                  acceptUnenforcedPolicies:
+                    description: |-
+                      acceptUnenforcedPolicies lists up to 256 network policies without which pods may run in this peer. The policies of
+                      Calico, Cilium, Antrea and policy.networking.k8s.io do not follow a pod, so a new pod that an unlisted one may select
+                      does not go to the peer. An entry is RESOURCE.GROUP/NAMESPACE/NAME, RESOURCE.GROUP/NAME for a cluster-wide policy,
+                      RESOURCE.GROUP for a whole kind, or "*" for all. Defaults to none, or to all for a Peering from chart 0.4 or earlier.
+                    items:
+                      maxLength: 400
+                      type: string
+                      x-kubernetes-validations:
+                      - message: an entry must be * or a policy as spillway explain
+                          names it, such as networkpolicies.crd.projectcalico.org/shop/db
+                        rule: self.matches('^([*]|[a-z]+policies[.][a-z0-9.]+(/[^/*
+                          ]+){0,2})$')
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
                   dnsZones:
                     description: |-
                       dnsZones lists up to 32 DNS zones, such as corp.internal, that this cluster's DNS resolves for twins. The cluster
@@ -2551,6 +2568,11 @@ spec:
                     - keyVersion
                     type: object
                 type: object
+              unenforcedPolicies:
+                description: |-
+                  unenforcedPolicies applies while spec.borrow.acceptUnenforcedPolicies is unset. KeepAtHome: no policy is accepted.
+                  Warn: all are, because the Peering is from chart 0.4 or earlier. Set only with borrow.
+                type: string
               violations:
                 description: |-
                   violations lists up to 20 namespaces that have objects in the peer although a data residency rule forbids it.
