@@ -64,6 +64,7 @@ func components() []component {
 			"internal/network/address", "internal/runtime/health", "internal/runtime/httpserver", "internal/runtime/loop",
 			"internal/runtime/metrics", "peering", "peering/clusterset", "peering/v1alpha1", "tunnel", "tunnel/report",
 		}, "agent connects peering/view to tunnel on one node"},
+		{"internal/rules/cnipolicy", []string{"peering/v1alpha1"}, "cnipolicy finds the policies that cannot follow a pod, and does not place it"},
 		{"internal/rules/autoscaler", nil, library},
 		{"internal/runtime/clidoc", nil, library},
 		{"internal/controllers/clusterprofile", []string{"internal/runtime/informer", "internal/runtime/loop", "peering/v1alpha1"},
@@ -94,6 +95,7 @@ func components() []component {
 		},
 			"gateways labels nodes, and does not read Peerings"},
 		{"internal/handover", []string{
+			"internal/rules/cnipolicy",
 			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/residency",
 			"internal/rules/volumes", "peering/clusterset", "peering/policy", "peering/v1alpha1", "reflector/translate",
 		}, "handover is pure: it plans the next step of a handover"},
@@ -115,10 +117,12 @@ func components() []component {
 		{"internal/runtime/loop", nil, library},
 		{"internal/runtime/statuspatch", []string{"peering/v1alpha1"}, library},
 		{"internal/state", []string{
+			"internal/rules/cnipolicy",
 			"internal/handover", "internal/rules/reachability", "internal/rules/residency", "internal/rules/volumes", "peering/policy",
 			"peering/v1alpha1", "provider/placement/migration",
 		}, "state builds the input of planners, and decides nothing"},
 		{"internal/state/cached", []string{
+			"internal/rules/cnipolicy",
 			"internal/rules/residency", "internal/rules/volumes", "internal/runtime/informer", "internal/runtime/loop", "internal/state",
 			"peering/policy", "peering/v1alpha1",
 		}, "cached only watches the input of state.PolicySet"},
@@ -190,6 +194,7 @@ func components() []component {
 		},
 			"network is pure: it computes aliases and keys from the CIDRs of both clusters"},
 		{"peering/offload", []string{
+			"internal/rules/cnipolicy",
 			"internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/residency",
 			"internal/rules/volumes", "internal/runtime/informer", "internal/runtime/loop",
 			"internal/runtime/statuspatch", "internal/state", "internal/state/cached", "peering/policy", "peering/v1alpha1",
@@ -198,6 +203,7 @@ func components() []component {
 			"internal/network/address", "internal/runtime/informer", "internal/rules/podstatus", "peering/v1alpha1",
 		}, "podnet discovers pod CIDRs and does not act on them"},
 		{"peering/policy", []string{
+			"internal/rules/cnipolicy",
 			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podaffinity", "internal/rules/residency",
 			"internal/rules/volumes", "peering/v1alpha1", "reflector/translate",
 			"internal/rules/podstatus",
@@ -226,6 +232,7 @@ func components() []component {
 			"internal/rules/removal",
 		}, "placement is pure: it decides where pods run"},
 		{"provider/placement/migration", []string{
+			"internal/rules/cnipolicy",
 			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/nodestatus", "internal/rules/podstatus",
 			"internal/rules/portability", "internal/rules/reachability", "internal/rules/volumes", "peering/v1alpha1", "provider/placement",
 			"reflector/translate",
