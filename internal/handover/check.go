@@ -183,6 +183,7 @@ func (c *checker) checkWorkloads() {
 		}
 		c.checkGitOps(o)
 		c.checkTemplate(w, o)
+		c.checkGap(w, o)
 		c.record.Workloads = append(c.record.Workloads, w)
 	}
 }

@@ -136,3 +136,18 @@ func missingCIDRs(peers []networkingv1.NetworkPolicyPeer, cidrs []string) []stri
 		})
 	})
 }
+
+// checkGap refuses a workload that would lose a network policy of home's CNI plugin, and warns if the Peering accepts
+// that. It also refuses if the user cannot list those policies, because no controller checks native pods.
+func (c *checker) checkGap(w Workload, o Object) {
+	if c.Gap == nil {
+		return
+	}
+
+	switch gap := c.Gap(TemplateOf(o), c.record.Peering); {
+	case gap.MayBlock():
+		c.refuse(CauseNetworkPolicy, w.String(), gap.Advice()+".", "%s %s", w, gap.Message())
+	case len(gap.Policies) > 0:
+		c.warn("%s %s. They are not copied: create their equivalents in the cloud", w, gap.Message())
+	}
+}

@@ -23,6 +23,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/cnipolicy"
 	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -56,6 +57,8 @@ type Facts struct {
 	Manifests *Objects
 	// CheckHomeNode returns why a new pod of the namespace cannot run on a node of home. Only Plan needs it.
 	CheckHomeNode func(*corev1.Pod, *corev1.Node) fit.Obstacle
+	// Gap returns the network policies that the pods of a template lose in a peer. Only Check needs it. May be nil.
+	Gap func(template *corev1.PodTemplateSpec, peer string) cnipolicy.Gap
 	// ControllerDown says why no controller is running at home. It is empty if one is.
 	ControllerDown string
 	// Skip are the checks that the user overrides.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -11,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/spillway-dev/spillway/internal/rules/cnipolicy"
 	"github.com/spillway-dev/spillway/internal/rules/reachability"
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -43,6 +45,9 @@ type session struct {
 	answers map[request]answer
 	hidden  map[string]*Hidden // by peer
 	err     error
+
+	cniKinds    func() ([]cnipolicy.Kind, error)
+	cniPolicies map[request][]cnipolicy.Policy
 }
 
 // request identifies a list. what names it in errors, as in "the pods on node a".
@@ -64,7 +69,14 @@ func NewLive(ctx context.Context, clients Clients) *Live {
 			return reachability.Load(ctx, clients.Kube.Discovery().RESTClient(), namespaces...)
 		}
 	}
-	return &Live{session: &session{ctx: ctx, clients: clients, answers: map[request]answer{}, hidden: map[string]*Hidden{}}}
+
+	discover := func() ([]cnipolicy.Kind, error) {
+		return cnipolicy.Discover(ctx, clients.Kube.Discovery().RESTClient())
+	}
+	return &Live{session: &session{
+		ctx: ctx, clients: clients, answers: map[request]answer{}, hidden: map[string]*Hidden{},
+		cniKinds: sync.OnceValues(discover), cniPolicies: map[request][]cnipolicy.Policy{},
+	}}
 }
 
 // Required returns a view of l that treats a Forbidden response as a failure, instead of reporting the objects as

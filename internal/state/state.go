@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/cnipolicy"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/policy"
@@ -29,6 +30,9 @@ type Reader interface {
 	// Transfers returns the VolumeTransfers of a namespace, and the peers that have its transferred volumes. Unknown ones
 	// are left out, which can only close a peer.
 	Transfers(namespace string) (_ []*v1alpha1.VolumeTransfer, peers []string)
+	// CNIPolicies returns the network policies that cannot follow a pod: those of a namespace, the cluster-wide ones, and a
+	// placeholder for each unknown kind.
+	CNIPolicies(namespace string) []cnipolicy.Policy
 }
 
 // PolicySet returns the policies and Migrations of a namespace, with its data residency rules, volumes and transfers.
@@ -52,7 +56,7 @@ func PolicySet(r Reader, namespace string) policy.Set {
 
 	disabled, disabledKnown := r.Disabled(namespace)
 	unknown.Residency = !peeringsKnown || !namespaceKnown || !disabledKnown
-	return set.Restrict(ns, peerings, disabled).WithUnknown(unknown)
+	return set.Restrict(ns, peerings, disabled).WithCNIPolicies(ns, peerings, r.CNIPolicies(namespace)).WithUnknown(unknown)
 }
 
 // grantSet returns the part of PolicySet that policy.Set.Grant needs.

@@ -72,7 +72,7 @@ func (s *Server) redirectPVC(ctx context.Context, request *admissionv1.Admission
 			return nil, fmt.Errorf("list StatefulSet %s/%s: %w", request.Namespace, name, err)
 		}
 		if slices.ContainsFunc(list.Items, func(owner appsv1.StatefulSet) bool {
-			return owner.Name == name && isCreatedBy(&pvc, &owner) && mayLeave(set, &owner.Spec.Template)
+			return owner.Name == name && isCreatedBy(&pvc, &owner) && mayLeave(set, &owner.Spec.Template, placement.Place)
 		}) {
 			return withPatch(response, redirectPatch(&pvc, placement.Migration.Spec.Volumes))
 		}
@@ -108,10 +108,10 @@ func isCreatedBy(pvc *corev1.PersistentVolumeClaim, owner *appsv1.StatefulSet) b
 		owner.Spec.Selector != nil && labels.SelectorFromValidatedSet(owner.Spec.Selector.MatchLabels).Matches(labels.Set(pvc.Labels))
 }
 
-// mayLeave reports whether neither a policy nor a Secret or ConfigMap keeps the pods of a template at home.
-func mayLeave(set policy.Set, template *corev1.PodTemplateSpec) bool {
+// mayLeave reports whether no OffloadPolicy, Secret, ConfigMap or network policy keeps the pods of a template from a peer.
+func mayLeave(set policy.Set, template *corev1.PodTemplateSpec, peer string) bool {
 	p := set.For(template.Labels)
-	return (p == nil || p.Spec.When != v1alpha1.OffloadNever) && set.KeptAtHome(&template.Spec) == ""
+	return (p == nil || p.Spec.When != v1alpha1.OffloadNever) && set.KeptAtHome(&template.Spec) == "" && !set.TemplateGap(template, peer).Blocks()
 }
 
 // redirectPatch returns the JSON patch that gives a PVC Spillway's class.

@@ -117,6 +117,7 @@ func (c *Controller) reconcile(ctx context.Context, peers []string) {
 		result := c.evaluate(p, namespace, byNamespace[p.Namespace])
 		status := result.status(p, c.cfg.Policies.Set(p.Namespace).Problem(p.Name), peers, metav1.Now())
 		c.accounts.setCondition(&status, result.pods)
+		setGapCondition(&status, c.cfg.Policies.Set(p.Namespace).PolicyGap(p))
 		if err := c.patchStatus(ctx, p, status); err != nil {
 			c.cfg.Log.Warn("OffloadPolicy status not updated", zap.String("namespace", p.Namespace),
 				zap.String("name", p.Name), zap.Error(err))

@@ -1,6 +1,7 @@
 package offload
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -9,10 +10,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 
+	"github.com/spillway-dev/spillway/internal/rules/cnipolicy"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
@@ -76,8 +79,17 @@ func NewPolicies(config *rest.Config) (*Policies, error) {
 		return nil, err
 	}
 
+	untyped, err := dynamic.NewForConfig(config)
+	if err != nil {
+		return nil, err
+	}
+
 	return newPolicies(client, cached.Clients{
 		Policies: client(""), Migrations: migrations(""), Transfers: transfers, Peerings: peerings, Metadata: objects, Kube: kube,
+		Dynamic: untyped,
+		CNIKinds: func(ctx context.Context) ([]cnipolicy.Kind, error) {
+			return cnipolicy.Discover(ctx, kube.Discovery().RESTClient())
+		},
 	}), nil
 }
 
@@ -316,7 +328,8 @@ func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRu
 	p.mu.RUnlock()
 
 	v := set.EvaluatePolicies(ns, pod, vnode.VirtualNode) // the scheduler used the node's current labels
-	rules := PodRules{Refusal: v.Refusal, RecreateAfter: v.RecreateAfter, Exempt: set.IsExempt(pod, vnode.Peer)}
+	refusal := cmp.Or(v.Refusal, gapRefusal(set, pod, vnode.Peer))
+	rules := PodRules{Refusal: refusal, RecreateAfter: v.RecreateAfter, Exempt: set.IsExempt(pod, vnode.Peer)}
 	if v.Patch != nil {
 		rules.NodeSelector = v.Patch.NodeSelector
 		rules.Tolerations = v.Patch.Tolerations

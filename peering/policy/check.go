@@ -16,6 +16,10 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
+// UnknownCNIPolicies is the Subject of the obstacle for a pod that only a network policy could stop, if the user cannot
+// list those. Few users of a namespace may list the cluster-wide kinds.
+const UnknownCNIPolicies = "the network policies of the CNI plugin"
+
 // Unknown says which inputs of a Set could not be read.
 type Unknown struct{ Policies, Residency, Volumes bool }
 
@@ -41,18 +45,18 @@ func (s Set) WithoutPeer(peer string) Set {
 func (s Set) Check(namespace *corev1.Namespace, pod *corev1.Pod, node *corev1.Node) fit.Obstacle {
 	v := s.Volumes(pod)
 	if node == nil {
-		return cmp.Or(s.checkHome(pod, v), s.checkKnown(pod, false))
+		return cmp.Or(s.checkHome(pod, v), s.checkKnown(pod, ""))
 	}
 
 	place := VirtualNode{Peer: node.Labels[v1alpha1.LabelPeer], Labels: node.Labels}
 	if place.Peer == "" {
-		return cmp.Or(s.checkHome(pod, v), fit.CheckAvailable(node), fit.Check(pod, v, node), s.checkKnown(pod, false))
+		return cmp.Or(s.checkHome(pod, v), fit.CheckAvailable(node), fit.Check(pod, v, node), s.checkKnown(pod, ""))
 	}
 
 	steered := s.ruleFor(pod.Labels) != nil || s.Migration(pod) != nil || v.Migrated
 	return cmp.Or(fit.CheckAvailable(node), s.checkPeer(namespace, pod, v, place), fit.Check(pod, v, node),
 		fit.CheckTaints(pod.Spec.Tolerations, node, func(t *corev1.Taint) bool { return t.Key == v1alpha1.TaintPool && !steered }),
-		s.checkKnown(pod, true))
+		s.checkKnown(pod, place.Peer))
 }
 
 func (s Set) checkHome(pod *corev1.Pod, v volumes.Verdict) fit.Obstacle {
@@ -63,7 +67,7 @@ func (s Set) checkHome(pod *corev1.Pod, v volumes.Verdict) fit.Obstacle {
 		return fit.Obstacle{Cause: fit.Volume, Message: v.Message}
 	case s.PeersOnly(pod):
 		return fit.Obstacle{Cause: fit.Policy, Message: fmt.Sprintf("OffloadPolicy %s has when: Always", s.For(pod.Labels).Name)}
-	case v.ExcludesPeers() || s.KeptAtHome(&pod.Spec) != "":
+	case v.ExcludesPeers() || s.WhyKept(pod) != "":
 		return fit.Obstacle{}
 	}
 
@@ -75,7 +79,7 @@ func (s Set) checkPeer(namespace *corev1.Namespace, pod *corev1.Pod, v volumes.V
 		namespace = &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: pod.Namespace,
 			Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	}
-	if why := cmp.Or(s.Evaluate(namespace, pod, place).Refusal, s.KeptAtHome(&pod.Spec)); why != "" {
+	if why := cmp.Or(s.Evaluate(namespace, pod, place).Refusal, s.KeptAtHome(&pod.Spec), s.GapRefusal(pod, place.Peer)); why != "" {
 		return fit.Obstacle{Cause: fit.Policy, Message: why}
 	}
 
@@ -107,20 +111,22 @@ func (s Set) governingPlacement(pod *corev1.Pod) (MigrationPlacement, bool) {
 	return c, found && !s.ruleFor(pod.Labels).isNever() && !c.YieldsToPolicy()
 }
 
-func (s Set) checkKnown(pod *corev1.Pod, inPeer bool) fit.Obstacle {
+func (s Set) checkKnown(pod *corev1.Pod, peer string) fit.Obstacle {
 	var what string
 	switch {
 	case s.unknown.Policies:
 		what = "the OffloadPolicies and Migrations of its namespace"
 	case s.unknown.Volumes && len(translate.Claims(&pod.Spec)) > 0:
 		what = "its PVCs, the PersistentVolumes and the StorageClasses"
-	case s.unknown.Residency && inPeer:
+	case s.unknown.Residency && peer != "":
 		what = "its data residency rules (the namespace, the Peerings, and the labels of Secrets and ConfigMaps)"
+	case s.Gap(pod, peer).MayBlock():
+		what = UnknownCNIPolicies
 	default:
 		return fit.Obstacle{}
 	}
 
-	return fit.Obstacle{Cause: fit.Unknown, Message: "it is unknown where else it can run, because you may not read " + what}
+	return fit.Obstacle{Cause: fit.Unknown, Subject: what, Message: "it is unknown where else it can run, because you may not read " + what}
 }
 
 // Replacement returns the pod that the controller of a pod would create, as far as the pod shows: without its node, and

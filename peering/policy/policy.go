@@ -31,6 +31,7 @@ type Set struct {
 	transfers   []*v1alpha1.VolumeTransfer // those in progress
 	volumePeers []string                   // sorted; the peers of transfers, and those that have transferred volumes
 	unknown     Unknown
+	cni         cniPolicies
 	restrictions
 }
 
@@ -142,7 +143,7 @@ func (s Set) Strict() bool {
 func (s Set) Len() int { return s.policyCount }
 
 // Empty reports whether no pod needs steering: there is no policy, no active Migration, no transfer or transferred
-// volume, and no data residency rule in a namespace that its label opens.
+// volume, and no data residency rule or blocking network policy in a namespace that its label opens.
 func (s Set) Empty() bool {
 	return s.policyCount+len(s.migrations) == 0 && !s.HasTransfers() && !s.steerAllPods
 }

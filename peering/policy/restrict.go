@@ -135,9 +135,15 @@ func (s Set) KeptAtHome(spec *corev1.PodSpec) string {
 	return ""
 }
 
+// WhyKept returns a message that names the Secret, ConfigMap or network policy that keeps a new pod at home, or "".
+func (s Set) WhyKept(pod *corev1.Pod) string {
+	return cmp.Or(s.KeptAtHome(&pod.Spec), s.KeptByGap(pod))
+}
+
 // Steer returns the changes that make the default scheduler place a new pod according to its Migration or, without one,
-// its policy. A policy with when: Never overrides a Migration. Data residency rules and PVCs that cannot follow the pod
-// override both, and so do transferred volumes. The pod's own node constraints are only ever narrowed.
+// its policy. A policy with when: Never overrides a Migration. Data residency rules, and PVCs and network policies that
+// cannot follow the pod, override both. So do transferred volumes. The pod's own node constraints are
+// only ever narrowed.
 //
 // It returns false if the pod needs no change, for example because nothing governs it or it is a DaemonSet pod, a mirror
 // pod or a mover.
@@ -148,7 +154,7 @@ func (s Set) Steer(pod *corev1.Pod) (Steered, bool) {
 
 	s = s.forPod(pod)
 	if out, follows := s.steerByVolumes(pod); follows {
-		s.avoidExcludedPeers(&out)
+		s.avoidExcludedPeers(pod, &out)
 		return out, true
 	}
 
@@ -160,7 +166,7 @@ func (s Set) Steer(pod *corev1.Pod) (Steered, bool) {
 		out = unsteered(pod)
 	}
 
-	if reason := cmp.Or(s.KeptAtHome(&pod.Spec), s.keptByVolume(pod, out)); reason != "" && s.mayOffload(pod, out) {
+	if reason := cmp.Or(s.WhyKept(pod), s.keptByVolume(pod, out)); reason != "" && s.mayOffload(pod, out) {
 		home := unsteered(pod)
 		home.Affinity = HomeAffinity(pod)
 		home.Labels = map[string]string{v1alpha1.LabelKeptAtHome: "true"}
@@ -171,15 +177,15 @@ func (s Set) Steer(pod *corev1.Pod) (Steered, bool) {
 	if out.Policy != "" && s.needsGate(pod) {
 		out.Gates = withPlacementGate(pod)
 	}
-	if !s.forNewPod(pod).avoidExcludedPeers(&out) && !steered {
+	if !s.forNewPod(pod).avoidExcludedPeers(pod, &out) && !steered {
 		return Steered{}, false
 	}
 	return out, true
 }
 
-// avoidExcludedPeers keeps a pod off the excluded peers that it tolerates, and reports whether there are any.
-func (s Set) avoidExcludedPeers(out *Steered) bool {
-	peers := s.toleratedExcludedPeers(out.Tolerations)
+// avoidExcludedPeers keeps a pod off the peers of peersToAvoid, and reports whether there are any.
+func (s Set) avoidExcludedPeers(pod *corev1.Pod, out *Steered) bool {
+	peers := s.peersToAvoid(pod, out.Tolerations)
 	if len(peers) == 0 {
 		return false
 	}
@@ -200,13 +206,21 @@ func (s Set) mayOffload(pod *corev1.Pod, out Steered) bool {
 	return out.Policy != "" || gated || slices.ContainsFunc(out.Tolerations, toleratesVirtualNodes)
 }
 
-// toleratedExcludedPeers returns the sorted names of the excluded peers whose virtual nodes are tolerated.
-func (s Set) toleratedExcludedPeers(tolerations []corev1.Toleration) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.excluded)), func(peer string) bool {
+// peersToAvoid returns the sorted names of the peers that a pod may not use, but could reach with these tolerations or in
+// a burst. The placer knows which peers a namespace excludes, but learns those of one pod only from its affinity.
+func (s Set) peersToAvoid(pod *corev1.Pod, tolerations []corev1.Toleration) []string {
+	withGap := s.peersWithGap(pod)
+	peers := slices.DeleteFunc(slices.AppendSeq(slices.Clone(withGap), maps.Keys(s.excluded)), func(peer string) bool {
 		return !slices.ContainsFunc(tolerations, func(t corev1.Toleration) bool {
 			return toleratesAllPeers(t) || (toleratesVirtualNodes(t) && t.Value == peer)
 		})
 	})
+	if p := s.For(pod.Labels); p != nil && p.Spec.When == v1alpha1.OffloadBurst {
+		peers = append(peers, withGap...)
+	}
+
+	slices.Sort(peers)
+	return slices.Compact(peers)
 }
 
 // avoidPeers returns requirements that keep a pod off the peers' virtual nodes. It does not use LabelPeer with NotIn:
@@ -229,10 +243,10 @@ func avoidedPeers(pod *corev1.Pod) []string {
 	return strings.FieldsFunc(pod.Annotations[v1alpha1.AnnotationExcludedPeers], func(r rune) bool { return r == ',' })
 }
 
-// restrictionsChanged reports whether the data residency rules or the terms of peers have changed since a pod was
-// steered.
+// restrictionsChanged reports whether the data residency rules, the terms of peers or the network policies that cannot
+// follow a pod have changed since it was steered.
 func (s Set) restrictionsChanged(pod *corev1.Pod) bool {
-	kept := s.KeptAtHome(&pod.Spec) != ""
+	kept := s.WhyKept(pod) != ""
 	if _, wasKept := pod.Labels[v1alpha1.LabelKeptAtHome]; wasKept {
 		v := s.Volumes(pod)
 		return !kept && !v.HomeOnly() && v.Constraint != volumes.Unknown
@@ -245,5 +259,5 @@ func (s Set) restrictionsChanged(pod *corev1.Pod) bool {
 		return true
 	}
 
-	return !slices.Equal(avoidedPeers(pod), s.forNewPod(pod).toleratedExcludedPeers(pod.Spec.Tolerations))
+	return !slices.Equal(avoidedPeers(pod), s.forNewPod(pod).peersToAvoid(pod, pod.Spec.Tolerations))
 }

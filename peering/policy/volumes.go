@@ -32,12 +32,12 @@ func (s Set) IsSpillwayClass(name string) bool {
 	})
 }
 
-// PeersOnly reports whether the policy of a pod has when: Always, and no Migration, data residency rule or transferred
-// volume overrides it.
+// PeersOnly reports whether the policy of a pod has when: Always, and no Migration, data residency rule, network policy
+// or transferred volume overrides it.
 func (s Set) PeersOnly(pod *corev1.Pod) bool {
 	placement, migrates := s.MigrationPlacement(pod)
 	policyDecides := !migrates || placement.YieldsToPolicy()
-	return s.ruleFor(pod.Labels).isPeersOnly() && policyDecides && s.KeptAtHome(&pod.Spec) == "" && !s.Volumes(pod).Migrated
+	return s.ruleFor(pod.Labels).isPeersOnly() && policyDecides && s.WhyKept(pod) == "" && !s.Volumes(pod).Migrated
 }
 
 // keptByVolume returns a message that names the PVC that keeps a pod with the given steering at home, or "".

@@ -155,7 +155,7 @@ func (b *burstController) addPod(g *burstInput, pod *corev1.Pod, set policy.Set)
 	if p := set.For(pod.Labels); p != nil && !isPinnedToNode(pod) {
 		if i, ok := g.index[types.NamespacedName{Namespace: p.Namespace, Name: p.Name}]; ok {
 			out.Policy = i
-			out.KeptAtHome = set.KeptAtHome(&pod.Spec)
+			out.KeptAtHome = set.WhyKept(pod)
 		}
 	}
 

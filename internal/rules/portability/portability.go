@@ -44,6 +44,7 @@ const (
 	ReasonCloudIdentity  = v1alpha1.ReasonCloudIdentity
 	ReasonHostname       = "Hostname"
 	ReasonAliasedPodIP   = "AliasedPodIP"
+	ReasonNetworkPolicy  = "NetworkPolicy"
 )
 
 // Check returns the findings for a pod in one peer.

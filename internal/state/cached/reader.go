@@ -7,10 +7,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/spillway-dev/spillway/internal/rules/cnipolicy"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
 	"github.com/spillway-dev/spillway/internal/runtime/loop"
@@ -28,6 +30,9 @@ type Clients struct {
 	Peerings   peeringclient.Peerings
 	Metadata   metadata.Interface
 	Kube       kubernetes.Interface
+	Dynamic    dynamic.Interface
+	// CNIKinds discovers the kinds to watch with Dynamic. If it is nil, there are none.
+	CNIKinds func(context.Context) ([]cnipolicy.Kind, error)
 }
 
 // Reader implements state.Reader with informers. It is safe for concurrent use.
@@ -36,14 +41,15 @@ type Reader struct {
 	migrations *informer.Cache[*v1alpha1.Migration]
 	residency  *restrictions
 	storage    *storage
+	cni        *cniPolicies
 }
 
 var _ state.Reader = (*Reader)(nil)
 
 // New returns a Reader whose caches are empty until Run. It calls changed for a namespace whose policies, Migrations or
-// transfers have changed, and rulesChanged for any namespace whose data residency rules may have.
+// transfers have changed, and rulesChanged for any namespace whose data residency rules or network policies may have.
 func New(c Clients, changed, rulesChanged func(namespace string)) *Reader {
-	return &Reader{
+	r := &Reader{
 		policies: informer.New(informer.Options[*v1alpha1.OffloadPolicy]{
 			Name: "offload policies", ListWatch: informer.ListWatch(c.Policies, c.Policies, nil),
 			Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc}, Trim: trimManagedFields,
@@ -58,6 +64,17 @@ func New(c Clients, changed, rulesChanged func(namespace string)) *Reader {
 		residency:  newRestrictions(c.Metadata, c.Peerings, rulesChanged),
 		storage:    newStorage(c, changed),
 	}
+
+	r.cni = &cniPolicies{discover: c.CNIKinds, client: c.Dynamic, changed: func(namespace string) {
+		if namespace != metav1.NamespaceAll {
+			rulesChanged(namespace)
+			return
+		}
+		for _, ns := range r.residency.namespaces.List() {
+			rulesChanged(ns.Name)
+		}
+	}}
+	return r
 }
 
 // trimManagedFields keeps only the times of managed fields. They identify pods that were steered by an earlier version
@@ -87,12 +104,13 @@ func newMigrationCache(all peeringclient.Migrations, changed func(namespace stri
 
 // Run runs the informers until ctx is done.
 func (r *Reader) Run(ctx context.Context) {
-	loop.RunAll(ctx, r.policies.Run, r.migrations.Run, r.residency.run, r.storage.run)
+	loop.RunAll(ctx, r.policies.Run, r.migrations.Run, r.residency.run, r.storage.run, r.cni.run)
 }
 
 // Synced reports whether all caches have synced. Nothing may be decided before that.
 func (r *Reader) Synced() bool {
-	return r.policies.HasSynced() && r.migrations.HasSynced() && r.residency.synced() && r.storage.synced()
+	rulesSynced := r.residency.synced() && r.cni.synced()
+	return r.policies.HasSynced() && r.migrations.HasSynced() && rulesSynced && r.storage.synced()
 }
 
 func inNamespace[T informer.Object](c *informer.Cache[T], namespace string) ([]T, bool) {
@@ -112,7 +130,7 @@ func (r *Reader) Migrations(namespace string) ([]*v1alpha1.Migration, bool) {
 	return inNamespace(r.migrations, namespace)
 }
 
-// Namespace implements state.Reader. It has only the label and the annotation that Spillway reads.
+// Namespace implements state.Reader. It has only its labels, and the annotation that Spillway reads.
 func (r *Reader) Namespace(name string) (*corev1.Namespace, bool) {
 	if ns, found := r.residency.namespaces.Get("", name); found {
 		return &corev1.Namespace{ObjectMeta: ns.ObjectMeta}, true

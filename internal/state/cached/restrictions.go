@@ -41,7 +41,7 @@ func newRestrictions(client metadata.Interface, peerings peeringclient.Peerings,
 			func(o *metav1.ListOptions) { o.LabelSelector = selector })
 	}
 	r.namespaces = informer.New(informer.Options[*metav1.PartialObjectMetadata]{
-		Name: "data residency rules", ListWatch: watch("namespaces", ""), Trim: trimToRules,
+		Name: "data residency rules", ListWatch: watch("namespaces", ""), Trim: trimNamespace,
 		Changed: func(oldObj, newObj *metav1.PartialObjectMetadata) {
 			if oldObj == nil || newObj == nil || !maps.Equal(oldObj.Labels, newObj.Labels) ||
 				!maps.Equal(oldObj.Annotations, newObj.Annotations) {
@@ -85,12 +85,20 @@ func trimToRules(o *metav1.PartialObjectMetadata) {
 	}
 }
 
+// trimNamespace keeps all labels, because a cluster-wide network policy can select any.
+func trimNamespace(o *metav1.PartialObjectMetadata) {
+	labels := o.Labels
+	trimToRules(o)
+	o.Labels = labels
+}
+
 // trimToGrant keeps what policy.Set reads.
 func trimToGrant(p *v1alpha1.Peering) {
 	*p = v1alpha1.Peering{
 		ObjectMeta: metav1.ObjectMeta{Name: p.Name, ResourceVersion: p.ResourceVersion, Labels: p.Labels},
 		Spec:       v1alpha1.PeeringSpec{Borrow: p.Spec.Borrow},
-		Status:     v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesOf(p), PodRestrictions: p.Status.PodRestrictions},
+		Status: v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesOf(p), PodRestrictions: p.Status.PodRestrictions,
+			UnenforcedPolicies: v1alpha1.UnenforcedPoliciesOf(p)},
 	}
 }
 
@@ -101,7 +109,7 @@ func sameGrant(a, b *v1alpha1.Peering) bool {
 		return !borrows(a) && !borrows(b)
 	}
 	return maps.Equal(a.Labels, b.Labels) && a.Status.OpenServices == b.Status.OpenServices &&
-		ptr.Equal(a.Status.PodRestrictions, b.Status.PodRestrictions)
+		ptr.Equal(a.Status.PodRestrictions, b.Status.PodRestrictions) && slices.Equal(v1alpha1.AcceptedPoliciesOf(a), v1alpha1.AcceptedPoliciesOf(b))
 }
 
 func (r *restrictions) count(namespace string, added bool) {

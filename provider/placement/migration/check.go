@@ -94,6 +94,8 @@ type Plan struct {
 	Along []string
 	// PVCs lists the workload's PVCs by ordinal and name. It is empty without spec.volumes.
 	PVCs []PVCPlan
+	// Gap names the network policies that the workload would lose, and says what to do. It is empty if there are none.
+	Gap string
 }
 
 // Check reports what a Migration would move, what those workloads depend on, and what would break.
@@ -157,6 +159,7 @@ type workloadInfo struct {
 	disruption string             // a warning if a move causes downtime or changes the pods
 	members    []placement.Member // its active pods
 	from       string
+	gap        string // see Plan.Gap
 }
 
 // String returns the workload's name as kubectl prints it.
@@ -344,7 +347,7 @@ func (c *checker) atDestination(s *workloadInfo) int32 {
 }
 
 func (c *checker) plan(s *workloadInfo) Plan {
-	p := Plan{WorkloadName: s.WorkloadName, From: s.from, Replicas: s.replicas, There: c.atDestination(s), Along: c.dependencies(s),
+	p := Plan{WorkloadName: s.WorkloadName, Gap: s.gap, From: s.from, Replicas: s.replicas, There: c.atDestination(s), Along: c.dependencies(s),
 		PVCs: s.pvcs}
 	if s.Kind != v1alpha1.WorkloadCronJob {
 		for _, share := range Steps(&c.in.Spec) {

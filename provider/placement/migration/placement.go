@@ -246,7 +246,7 @@ func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Wor
 	var out []Assignment
 	for _, pod := range gated {
 		if p := volumesOf.pinOf(pod); p.waits || p.pinned {
-			if p.pinned && podRestriction(rules, &pod.Spec, p.place) == "" {
+			if p.pinned && newPodRestriction(rules, pod, p.place) == "" {
 				out = append(out, Assignment{Pod: pod, To: p.place, Why: fmt.Sprintf(
 					"Migration %s/%s: this pod goes to %s, where its volumes are", m.Namespace, m.Name, placeName(p.place))})
 			}
@@ -260,10 +260,10 @@ func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Wor
 		}
 
 		isForbidden := func(place string) bool {
-			return slices.Contains(m.Status.Unpeered, place) || podRestriction(rules, &pod.Spec, place) != ""
+			return slices.Contains(m.Status.Unpeered, place) || newPodRestriction(rules, pod, place) != ""
 		}
 		suffix := ""
-		if why := podRestriction(rules, &pod.Spec, place); why != "" {
+		if why := newPodRestriction(rules, pod, place); why != "" {
 			suffix = ", because " + why
 		}
 		if isForbidden(place) {

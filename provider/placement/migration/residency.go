@@ -84,7 +84,7 @@ func (c *checker) checkResidency() {
 func (a *stateMachine) destinationRestriction() string {
 	for _, mw := range a.status.Workloads {
 		w, _ := a.findWorkload(mw.WorkloadName)
-		if why := workloadRestriction(a.view.Residency, w, placeOf(a.spec.To)); why != "" {
+		if why := moveRestriction(a.view.Residency, w, placeOf(a.spec.To)); why != "" {
 			return why
 		}
 	}
@@ -98,7 +98,7 @@ func (a *stateMachine) rollbackRestriction() string {
 		if !ok || slices.Contains(a.status.Unpeered, mw.From) || isRolledBack(w, mw.From) {
 			continue
 		}
-		if why := workloadRestriction(a.view.Residency, w, mw.From); why != "" {
+		if why := moveRestriction(a.view.Residency, w, mw.From); why != "" {
 			return why
 		}
 	}

@@ -47,6 +47,7 @@ func rules() []rule {
 		{"host IP", perWorkload((*checker).checkHostIP)},
 		{"node-local traffic", perWorkload((*checker).checkLocalTraffic)},
 		{"load balancer or network policy", (*checker).checkReachability},
+		{"network policy that cannot follow", (*checker).checkGaps},
 		{"other Migration", perWorkload((*checker).checkOtherMigrations)},
 		{"already moved", (*checker).checkAlreadyMoved},
 		{"other pods", (*checker).checkLeftBehind},
