@@ -13,6 +13,6 @@
 //
 //suite:needs presubmit cores=1.7 memory=9GiB takes=5m
 //suite:needs name=slow cores=0.6 memory=4GiB takes=4m only=TestDisruptions,TestPodDeletion_RealNodes
-//suite:needs name=edge-cases cores=1.3 memory=9GiB takes=3m30s only=TestFleet,TestRecreateAfter,TestBadInput,TestClockSkew,TestMissingObjects,TestMigrationWithWorkloadChanges,TestPermanentRejection
+//suite:needs name=edge-cases cores=1.3 memory=9GiB takes=3m30s only=TestFleet,TestRecreateAfter,TestBadInput,TestClockSkew,TestMissingObjects,TestUnenforcedPolicies,TestMigrationWithWorkloadChanges,TestPermanentRejection
 //suite:needs main name=main cores=1.7 memory=7GiB takes=3m only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestBurstAfterMigration,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
 package scenario

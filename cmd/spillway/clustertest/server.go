@@ -126,6 +126,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 
 	s.recordRead(r)
+	if r.URL.Path == "/apis" { // discovery, if a test has stored it
+		s.get(w, r.URL.Path)
+		return
+	}
+
 	path, isStatus := strings.CutSuffix(r.URL.Path, "/status")
 	collection, named := splitPath(path)
 	resource := collection[strings.LastIndex(collection, "/")+1:]
@@ -135,7 +140,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Path == "/apis/spillway.dev/v1alpha1", r.URL.Path == "/apis/about.k8s.io",
 		s.NoMCS && strings.HasPrefix(r.URL.Path, "/apis/multicluster.x-k8s.io/"):
 		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, "the server could not find the requested resource")
-	case r.URL.Path == "/apis/cilium.io/v2": // discovery, if a test has stored it
+	case r.URL.Path == "/apis/cilium.io/v2", r.URL.Path == "/apis/crd.projectcalico.org/v1": // discovery, if a test has stored it
 		s.get(w, path)
 	case strings.HasSuffix(r.URL.Path, "/eviction"):
 		s.evict(w, strings.TrimSuffix(r.URL.Path, "/eviction"))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/rules/portability"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -17,11 +18,25 @@ func (f podFacts) keptByObject() string {
 	if why := f.policies.KeptAtHome(&f.pod.Spec); why != "" {
 		return why
 	}
-	if _, kept := f.pod.Labels[v1alpha1.LabelKeptAtHome]; kept && f.peerName() == "" && f.keptByVolume() == "" {
+	if _, kept := f.pod.Labels[v1alpha1.LabelKeptAtHome]; kept && f.peerName() == "" && f.keptByVolume()+f.keptByGap() == "" {
 		return "when it was created, it needed an object that may not leave; its annotation says: " +
 			f.pod.Annotations[v1alpha1.AnnotationPlacement]
 	}
 	return ""
+}
+
+// keptAdvice says what keeps a pending pod at home. It returns nil if nothing does.
+func (f podFacts) keptAdvice() []string {
+	if f.keptByVolume() != "" {
+		return []string{"It stays at home: " + console.Sentence(f.volumes.String())}
+	}
+	if why := f.keptByGap(); why != "" {
+		return []string{"It stays at home: " + console.Sentence(why)}
+	}
+	if why := f.keptByObject(); why != "" {
+		return []string{"It stays at home: " + console.Sentence(why), f.unpinAdvice()}
+	}
+	return nil
 }
 
 func (f podFacts) unpinAdvice() string {
@@ -75,7 +90,8 @@ func (f podFacts) exclusionAdvice() []string {
 	}
 
 	refusals, _ := f.refusals()
-	if excluded := f.pod.Annotations[v1alpha1.AnnotationExcludedPeers]; len(next)+len(refusals) == 0 && excluded != "" {
+	hasGap := slices.ContainsFunc(f.warnings, func(w portability.Finding) bool { return w.Reason == portability.ReasonNetworkPolicy })
+	if excluded := f.pod.Annotations[v1alpha1.AnnotationExcludedPeers]; len(next)+len(refusals) == 0 && excluded != "" && !hasGap {
 		next = append(next, fmt.Sprintf("When it was created, the annotation %s of its namespace excluded these peers: %s.",
 			residency.Annotation, excluded))
 	}

@@ -137,11 +137,8 @@ func (f podFacts) schedulingAdvice() []string {
 	if why := f.outdatedPlacement(); why != "" {
 		return []string{why, f.replaceAdvice()}
 	}
-	if f.keptByVolume() != "" {
-		return []string{"It stays at home: " + console.Sentence(f.volumes.String())}
-	}
-	if why := f.keptByObject(); why != "" {
-		return []string{"It stays at home: " + console.Sentence(why), f.unpinAdvice()}
+	if advice := f.keptAdvice(); advice != nil {
+		return advice
 	}
 
 	next := append(f.constraintAdvice(), f.exclusionAdvice()...)
@@ -257,6 +254,8 @@ func (f podFacts) localReason() string {
 		return "this cluster does not borrow from any peer"
 	case f.keptByVolume() != "":
 		return f.keptByVolume()
+	case f.keptByGap() != "":
+		return f.keptByGap()
 	case f.keptByObject() != "":
 		return f.keptByObject()
 	case f.allPeersExcludedMessage() != "":

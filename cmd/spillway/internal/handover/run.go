@@ -146,6 +146,7 @@ func (r *run) read(ctx context.Context) error {
 
 		policies := state.PolicySet(home, r.namespace)
 		namespace, _ := home.Namespace(r.namespace)
+		r.facts.Gap = policies.TemplateGap
 		r.facts.CheckHomeNode = func(pod *corev1.Pod, node *corev1.Node) fit.Obstacle { return policies.Check(namespace, pod, node) }
 
 		_, r.facts.ControllerDown, _ = cluster.ControllerAlive(ctx, c, false) // an unknown state is no obstacle

@@ -27,6 +27,8 @@ type migrationPlan struct {
 	// Allocatable is the sum over the peer's virtual nodes.
 	Allocatable size   `json:"allocatable"`
 	Note        string `json:"note"`
+	// Warnings name the network policies that workloads lose, unless that stops their Migration.
+	Warnings []blocked `json:"warnings,omitempty"`
 }
 
 type plannedNamespace struct {
@@ -74,9 +76,10 @@ func buildPlan(live *state.Live, home handover.Cluster, namespaces []string) *mi
 	for _, name := range namespaces {
 		m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: name}, Spec: v1alpha1.MigrationSpec{
 			To: v1alpha1.Destination{Peer: p.To}, Workloads: v1alpha1.WorkloadChoice{All: true}, Volumes: &v1alpha1.MigrationVolumes{}}}
-		in := state.MigrationInput(live, m, state.ReadPlacement(live, m))
+		placement := state.ReadPlacement(live, m)
+		in := state.MigrationInput(live, m, placement)
 		if workloads := (snapshot{Input: in}).workloads(); len(workloads) > 0 && in.Namespace != nil {
-			p.addNamespace(home, in, workloads)
+			p.addNamespace(handover.Facts{Namespace: name, Home: home, Gap: placement.Policies.TemplateGap}, in, workloads)
 		}
 	}
 
@@ -94,13 +97,15 @@ func buildPlan(live *state.Live, home handover.Cluster, namespaces []string) *mi
 	return p
 }
 
-func (p *migrationPlan) addNamespace(home handover.Cluster, in migration.Input, workloads []workload) {
+func (p *migrationPlan) addNamespace(facts handover.Facts, in migration.Input, workloads []workload) {
 	ns := plannedNamespace{Name: in.Namespace.Name}
 	verdict := migration.Check(in)
 	stopped := p.addMigrationRefusals(in, verdict)
-	kept := p.addHandoverRefusals(home, ns.Name, workloads)
+	kept := p.addHandoverRefusals(facts, workloads)
+	p.addGaps(ns.Name, verdict)
+
 	exists := func(service, namespace string) bool {
-		return handover.Get[corev1.Service](home.Objects, namespace, service) != nil
+		return handover.Get[corev1.Service](facts.Home.Objects, namespace, service) != nil
 	}
 	for i, w := range workloads { // in the order of the verdict
 		name := formatWorkload(w.WorkloadName)
@@ -137,6 +142,15 @@ func (p *migrationPlan) addNamespace(home handover.Cluster, in migration.Input, 
 	p.Namespaces = append(p.Namespaces, ns)
 }
 
+// addGaps adds the warnings about network policies that cannot follow the workloads of a namespace.
+func (p *migrationPlan) addGaps(namespace string, verdict migration.Verdict) {
+	for _, w := range verdict.Workloads {
+		if slices.Contains(verdict.Warnings, w.Gap) {
+			p.Warnings = append(p.Warnings, blocked{namespace, formatWorkload(w.WorkloadName), w.Gap})
+		}
+	}
+}
+
 // addMigrationRefusals adds the refusals of a namespace's Migration to the plan, and returns the set of workloads
 // that cannot migrate. The set contains "" if a refusal is not due to any single workload.
 func (p *migrationPlan) addMigrationRefusals(in migration.Input, all migration.Verdict) map[string]bool {
@@ -171,9 +185,9 @@ func (p *migrationPlan) addMigrationRefusals(in migration.Input, all migration.V
 
 // addHandoverRefusals adds the refusals of a namespace's handover to the plan, and returns the set of workloads that
 // cannot be handed over after their Migration. The set contains "" if a refusal applies to the whole namespace.
-func (p *migrationPlan) addHandoverRefusals(home handover.Cluster, namespace string, workloads []workload) map[string]bool {
+func (p *migrationPlan) addHandoverRefusals(facts handover.Facts, workloads []workload) map[string]bool {
 	kept := map[string]bool{}
-	for _, r := range handover.Check(handover.Facts{Namespace: namespace, Home: home}, handover.Options{}).Refusals {
+	for _, r := range handover.Check(facts, handover.Options{}).Refusals {
 		switch {
 		case r.Cause == handover.CauseNotMigrated:
 			continue
@@ -182,7 +196,7 @@ func (p *migrationPlan) addHandoverRefusals(home handover.Cluster, namespace str
 		default:
 			kept[""] = true
 		}
-		p.block("handover", string(r.Cause), blocked{namespace, r.Subject, r.Message + ". " + r.Remedy})
+		p.block("handover", string(r.Cause), blocked{facts.Namespace, r.Subject, r.Message + ". " + r.Remedy})
 	}
 
 	return kept

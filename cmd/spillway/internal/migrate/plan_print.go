@@ -47,11 +47,7 @@ func (p *migrationPlan) rows() [][]string {
 
 func (p *migrationPlan) print(out io.Writer, markdown bool) error {
 	w := &bytes.Buffer{}
-	heading := ""
-	escape := func(text string) string { return text }
 	if markdown {
-		heading = "## "
-		escape = escapeMarkdown
 		fmt.Fprintf(w, "# Migration plan for %s\n\n", p.To)
 	}
 
@@ -78,22 +74,32 @@ func (p *migrationPlan) print(out io.Writer, markdown bool) error {
 
 	fmt.Fprintln(w, p.Note)
 	for _, b := range p.Blockers {
-		fmt.Fprintf(w, "\n%sStops %s: %s (%d)\n", heading, b.Stops, b.Cause, len(b.Items))
-		if markdown {
-			fmt.Fprintln(w)
-		}
-
-		for i, item := range b.Items {
-			if i == maxBlocked && !markdown {
-				fmt.Fprintf(w, "- and %d more; -o markdown lists all\n", len(b.Items)-i)
-				break
-			}
-			fmt.Fprintf(w, "- %s: %s\n", strings.TrimSpace(item.Namespace+" "+item.Subject), escape(item.Message))
-		}
+		printItems(w, fmt.Sprintf("Stops %s: %s", b.Stops, b.Cause), b.Items, markdown)
+	}
+	if len(p.Warnings) > 0 {
+		printItems(w, "Warnings", p.Warnings, markdown)
 	}
 
 	_, err := out.Write(w.Bytes())
 	return err
+}
+
+func printItems(w *bytes.Buffer, title string, items []blocked, markdown bool) {
+	heading := "\n%s (%d)\n"
+	escape := func(text string) string { return text }
+	if markdown {
+		heading = "\n## %s (%d)\n\n"
+		escape = escapeMarkdown
+	}
+
+	fmt.Fprintf(w, heading, title, len(items))
+	for i, item := range items {
+		if i == maxBlocked && !markdown {
+			fmt.Fprintf(w, "- and %d more; -o markdown lists all\n", len(items)-i)
+			break
+		}
+		fmt.Fprintf(w, "- %s: %s\n", strings.TrimSpace(item.Namespace+" "+item.Subject), escape(item.Message))
+	}
 }
 
 // escapeMarkdown keeps a message, which can quote users' annotations, on one line and free of markup.

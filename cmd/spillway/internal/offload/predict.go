@@ -23,6 +23,8 @@ type Workload struct {
 	Name string `json:"name"`
 	// StaysBecause is why no peer can run its new pods. It is empty if one can.
 	StaysBecause string `json:"staysBecause,omitempty"`
+	// Warnings name the network policies that its pods lose in a peer, or that keep them out of some peers.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // withPolicy reads a cluster as if it had one more policy, or another version of it.
@@ -58,10 +60,29 @@ func predict(live *state.Live, p *v1alpha1.OffloadPolicy) (workloads []Workload,
 	set := state.PolicySet(withPolicy{live, p}, p.Namespace)
 	for _, pod := range pods {
 		if selector.Matches(labels.Set(pod.Labels)) {
-			workloads = append(workloads, Workload{Name: pod.Name, StaysBecause: staysBecause(set, namespace, pod, nodes)})
+			w := Workload{Name: pod.Name, StaysBecause: staysBecause(set, namespace, pod, nodes)}
+			if w.StaysBecause == "" {
+				w.Warnings = gapWarnings(set, pod, nodes)
+			}
+			workloads = append(workloads, w)
 		}
 	}
 	return workloads, ""
+}
+
+// gapWarnings describes the network policies that cannot follow a pod, once for each peer of its policy.
+func gapWarnings(set policy.Set, pod *corev1.Pod, nodes []*corev1.Node) (warnings []string) {
+	applies := set.For(pod.Labels)
+	for _, node := range nodes {
+		place := policy.VirtualNode{Peer: node.Labels[v1alpha1.LabelPeer], Labels: node.Labels}
+		if applies != nil && len(set.MatchingPeers(applies.Name, []policy.VirtualNode{place})) == 0 {
+			continue
+		}
+		if warning := set.Gap(pod, place.Peer).Describe(pod.Name); warning != "" && !slices.Contains(warnings, warning) {
+			warnings = append(warnings, warning)
+		}
+	}
+	return warnings
 }
 
 func staysBecause(set policy.Set, namespace *corev1.Namespace, pod *corev1.Pod, nodes []*corev1.Node) string {
@@ -88,7 +109,7 @@ func staysBecause(set policy.Set, namespace *corev1.Namespace, pod *corev1.Pod, 
 	var reasons []string
 	for _, node := range nodes {
 		o := set.Check(namespace, pod, node)
-		if o.Cause == fit.None {
+		if o.Cause == fit.None || o.Subject == policy.UnknownCNIPolicies { // the controller decides, and gapWarnings says so
 			return ""
 		}
 		if reason := o.Describe(nodepool.PlaceName(node)); !slices.Contains(reasons, reason) {

@@ -172,6 +172,11 @@ func (r *runner) printEffect(ctx context.Context, live *state.Live, p *v1alpha1.
 	for _, w := range staying {
 		r.steps.Note("%s: %s", w.Name, w.StaysBecause)
 	}
+	for _, w := range r.result.Workloads {
+		for _, warning := range w.Warnings {
+			r.steps.Headline("Warning: %s.", warning)
+		}
+	}
 
 	if b := p.Spec.Burst; b != nil && b.Wait == v1alpha1.BurstWaitIfCapacityExpected && cmp.Or(b.ClusterAutoscaler, v1alpha1.AutoscalerNone) == v1alpha1.AutoscalerNone {
 		nodes, _ := live.Nodes()
