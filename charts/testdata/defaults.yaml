@@ -420,8 +420,7 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [ingresses, networkpolicies]
     verbs: [get, list, watch]
-  # Bursting and Migrations: detect load balancers that target pod IPs, and Cilium policies. Both can cut off pods in a
-  # peer.
+  # Bursting and Migrations: detect load balancers that target pod IPs, which can cut off pods in a peer.
   - apiGroups: [networking.k8s.io]
     resources: [ingressclasses]
     verbs: [list]
@@ -431,9 +430,19 @@ rules:
   - apiGroups: [elbv2.k8s.aws, eks.amazonaws.com]
     resources: [targetgroupbindings]
     verbs: [list]
+  # Detect network policies that cannot follow a pod into a peer, or that would cut it off there.
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkpolicies, ciliumclusterwidenetworkpolicies]
-    verbs: [list]
+    verbs: [list, watch]
+  - apiGroups: [crd.projectcalico.org, projectcalico.org]
+    resources: [networkpolicies, globalnetworkpolicies]
+    verbs: [list, watch]
+  - apiGroups: [crd.antrea.io]
+    resources: [networkpolicies, clusternetworkpolicies]
+    verbs: [list, watch]
+  - apiGroups: [policy.networking.k8s.io]
+    resources: [clusternetworkpolicies, adminnetworkpolicies, baselineadminnetworkpolicies]
+    verbs: [list, watch]
   # Warn about ServiceAccounts whose cloud role does not follow their pods into a peer.
   - apiGroups: [""]
     resources: [serviceaccounts]

@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
 	"github.com/spillway-dev/spillway/internal/rules/residency"
@@ -84,7 +85,7 @@ func admitted(set Set, pod *corev1.Pod) *corev1.Pod {
 		pod.Spec.Tolerations = s.Tolerations
 		pod.Spec.Affinity = s.Affinity
 		pod.Spec.SchedulingGates = s.Gates
-		pod.Labels = s.Labels
+		pod.Labels = labels.Merge(pod.Labels, s.Labels)
 		pod.Annotations = map[string]string{v1alpha1.AnnotationPolicy: s.Policy}
 		for key, value := range s.Annotations {
 			pod.Annotations[key] = value
