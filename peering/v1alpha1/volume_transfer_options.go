@@ -11,7 +11,7 @@ import (
 type TransferLimits struct {
 	// maxDowntime is how long the final copy may take, without the time that the pod takes to stop and start. The pod
 	// is stopped only if the predicted time is shorter, and starts again at the source if the copy takes longer. For an
-	// offline copy there is no prediction, and it must cover the whole copy. Defaults to 5m.
+	// offline copy it must cover the whole copy, which is predicted from the capacity of the volumes. Defaults to 5m.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) > duration('0s')",message="maxDowntime must be a positive duration such as 30s, 10m or 1h30m"
 	MaxDowntime *metav1.Duration `json:"maxDowntime,omitempty"`

@@ -263,7 +263,7 @@ spec:
                     description: |-
                       maxDowntime is how long the final copy may take, without the time that the pod takes to stop and start. The pod
                       is stopped only if the predicted time is shorter, and starts again at the source if the copy takes longer. For an
-                      offline copy there is no prediction, and it must cover the whole copy. Defaults to 5m.
+                      offline copy it must cover the whole copy, which is predicted from the capacity of the volumes. Defaults to 5m.
                     type: string
                     x-kubernetes-validations:
                     - message: maxDowntime must be a positive duration such as 30s,

@@ -252,8 +252,8 @@ spec:
                 default: Keep
                 description: |-
                   misfits specifies what happens to pods that run in a peer which this policy or a data residency rule no longer
-                  allows. Keep: they keep running, and the status lists them. Evict: Spillway evicts a tenth of them at a time,
-                  respecting PodDisruptionBudgets. Defaults to Keep.
+                  allows. Keep: they keep running, and the status lists them. Evict: Spillway moves a tenth of each workload at a
+                  time, within its PodDisruptionBudgets, once an allowed place has capacity. Defaults to Keep.
                 enum:
                 - Keep
                 - Evict
