@@ -270,10 +270,10 @@ func diagnoseRunning(f podFacts) verdict {
 	switch c := podstatus.Condition(f.pod, corev1.PodReady); {
 	case podstatus.IsReady(f.pod):
 		return verdict{text: text, ok: true}
-	case f.pod.Status.Phase != corev1.PodRunning:
-		return f.diagnoseStarting()
 	case podstatus.LacksNetwork(f.pod):
 		return verdict{text: text + ", but is not Ready: " + c.Message, advice: []string{f.flags.Spillway("doctor", f.peerName())}}
+	case f.pod.Status.Phase != corev1.PodRunning:
+		return f.diagnoseStarting()
 	case c != nil && c.Message != "":
 		return verdict{text: text + ", but is not Ready: " + c.Message, advice: []string{f.kubectl("logs", f.pod.Name+" --all-containers")}}
 	}

@@ -2,6 +2,7 @@ package pods
 
 import (
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -23,11 +24,19 @@ func networkOutage(peer string, state *core.State, twin *corev1.Pod) string {
 	return ""
 }
 
+// usesNetwork reports whether a pod runs, or waits for an init container that has started. Such a container often waits
+// for a Service at home.
+func usesNetwork(status *corev1.PodStatus) bool {
+	isUnfinished := func(c corev1.ContainerStatus) bool { return c.ContainerID != "" && !c.Ready }
+	initializes := status.Phase == corev1.PodPending && slices.ContainsFunc(status.InitContainerStatuses, isUnfinished)
+	return initializes || status.Phase == corev1.PodRunning
+}
+
 // applyNetworkOutage changes the Ready condition in status, the result of translate.PodStatus for a pod that is not
 // terminal. A twin that is not Ready itself gets the reason too, because its probes may fail for lack of a network.
 func applyNetworkOutage(status *corev1.PodStatus, local *corev1.Pod, env planEnv) {
 	ready := translate.Condition(status.Conditions, corev1.PodReady)
-	if ready == nil || status.Phase != corev1.PodRunning || ready.Reason == v1alpha1.ReasonNodeDeleted {
+	if ready == nil || !usesNetwork(status) || ready.Reason == v1alpha1.ReasonNodeDeleted {
 		return
 	}
 

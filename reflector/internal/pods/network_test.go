@@ -27,6 +27,35 @@ func TestPlan_WithoutNetwork(t *testing.T) {
 	})
 }
 
+func TestApplyNetworkOutage_InitContainer(t *testing.T) {
+	const id = "containerd://1"
+	waiting := func(reason string) corev1.ContainerState {
+		return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}
+	}
+
+	for name, row := range map[string]struct {
+		container corev1.ContainerStatus
+		marked    bool
+	}{
+		"it runs":              {corev1.ContainerStatus{ContainerID: id, State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}}, true},
+		"it keeps failing":     {corev1.ContainerStatus{ContainerID: id, State: waiting("CrashLoopBackOff")}, true},
+		"its image is missing": {corev1.ContainerStatus{State: waiting("ImagePullBackOff")}, false},
+		"it has completed":     {corev1.ContainerStatus{ContainerID: id, Ready: true}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			pod := &corev1.Pod{Status: corev1.PodStatus{
+				Phase: corev1.PodPending, InitContainerStatuses: []corev1.ContainerStatus{row.container},
+				Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse}},
+			}}
+
+			applyNetworkOutage(&pod.Status, LocalPod(), planEnv{now: PlanTime(), networkOutage: "down"})
+			if got := podstatus.LacksNetwork(pod); got != row.marked {
+				t.Errorf("LacksNetwork is %t, want %t", got, row.marked)
+			}
+		})
+	}
+}
+
 // The transition time changes when an outage begins and when it ends, and at no other reconcile.
 func TestApplyNetworkOutage_TransitionTime(t *testing.T) {
 	for name, twin := range map[string]*corev1.Pod{
