@@ -69,8 +69,8 @@ func (h Hold) YieldsToForce() bool {
 	return h == HoldNoPlace || h == HoldCapacity || h == HoldQuota || h == HoldStalled
 }
 
-// Vacate returns the steps that may happen now, and what holds each other pod. Pods that serve move as Next allows. It
-// is stateless, so call it again until no pod is left.
+// Vacate returns the steps that may happen now, and what holds each other pod. Pods that serve, or only lack a
+// network, move as Next allows. It is stateless, so call it again until no pod is left.
 func Vacate(d Departure) (steps []removal.Step, held map[types.UID]Hold) {
 	held = map[types.UID]Hold{}
 	leaving := groupByController(d.Pods)
@@ -140,6 +140,7 @@ func (d Departure) decide(pod *corev1.Pod, w departingWorkload) (removal.Step, H
 	}
 
 	stranded := d.Stranded != nil && d.Stranded(pod)
+	failing := !podstatus.IsReady(pod) && !podstatus.LacksNetwork(pod)
 	move, mayMove := w.moves[pod.UID]
 	switch {
 	case pod.DeletionTimestamp != nil:
@@ -148,7 +149,7 @@ func (d Departure) decide(pod *corev1.Pod, w departingWorkload) (removal.Step, H
 		return removal.Step{Pod: pod, Method: removal.Delete}, ""
 	case stranded && pod.Status.Phase == corev1.PodRunning:
 		return removal.Step{}, HoldNoPlace
-	case !podstatus.IsReady(pod), removal.IsJobPod(pod), controllerUID(pod) == pod.UID:
+	case failing, removal.IsJobPod(pod), controllerUID(pod) == pod.UID:
 		return removal.Step{Pod: pod, Method: removal.Evict}, ""
 	case mayMove:
 		return d.decideMove(move, w)

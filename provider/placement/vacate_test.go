@@ -15,8 +15,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// podsIn returns a pod of one controller for each letter of states: Ready, moving, starting, terminating, or
-// unschedulable for long.
+// podsIn returns a pod of one controller for each letter of states: Ready, moving, starting, terminating,
+// disconnected, or unschedulable for long.
 func podsIn(place, kind, states string, now time.Time) (pods []*corev1.Pod) {
 	for i, state := range states {
 		name := fmt.Sprint(place, "-", i)
@@ -31,6 +31,10 @@ func podsIn(place, kind, states string, now time.Time) (pods []*corev1.Pod) {
 		case 'R':
 			pod.Status.Phase = corev1.PodRunning
 			pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(now)}}
+		case 'd':
+			pod.Status.Phase = corev1.PodRunning
+			pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady}}
+			disconnect(pod)
 		case 't':
 			pod.DeletionTimestamp = &pod.CreationTimestamp
 		case 'u':
@@ -70,6 +74,9 @@ func TestVacate(t *testing.T) {
 		"a StatefulSet":                {kind: stateful, pods: "RR", others: "RRRRRR", want: []any{HoldWorkload, evict}},
 		"a Job":                        {kind: "Job", pods: "RR", want: []any{evict, evict}},
 		"a pod that is not Ready":      {pods: "sR", want: []any{evict, HoldWorkload}},
+		"no network":                   {pods: "ddd", workload: Workload{Replicas: 3}, want: []any{HoldWorkload, HoldWorkload, evict}},
+		"no network, one terminates":   {pods: "dt", others: "s", workload: Workload{Replicas: 2}, want: []any{HoldWorkload, HoldTerminating}},
+		"no network, a StatefulSet":    {kind: stateful, pods: "dd", want: []any{HoldWorkload, evict}},
 		"no replacement yet":           {pods: "R", workload: Workload{Replicas: 2}, want: []any{HoldWorkload}},
 		"a replacement starts, forced": {pods: "R", others: "s", force: true, want: []any{HoldWorkload}},
 		"within minReadySeconds":       {pods: "R", others: "R", workload: Workload{Replicas: 2, MinReady: time.Minute}, want: []any{HoldWorkload}},
