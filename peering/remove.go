@@ -206,6 +206,7 @@ func (c *Controller) markNodeLost(ctx context.Context, p *v1alpha1.Peering, l *l
 // because only a running node deletes twins and volumes in the peer.
 func (c *Controller) resumeNode(ctx context.Context, p *v1alpha1.Peering, l *link.Link, s link.State) error {
 	if p.Spec.Borrow != nil {
+		c.observeOutage(p, &observation{link: s}) // a budget can hold pods for longer than an outage lasts
 		return c.ensureNode(ctx, p, l, s, false)
 	}
 	if last, known := c.lastNodes[p.Name]; known && last.Lost {
