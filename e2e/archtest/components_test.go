@@ -143,7 +143,7 @@ func components() []component {
 		{"internal/rules/portability", []string{"peering/v1alpha1", "reflector/translate"}, "portability is pure: the controller and the CLI share it"},
 		{"internal/network/proxydial", nil, library},
 		{"cmd/spillwayd/internal/predelete", []string{"peering/v1alpha1"}, "predelete only lists Peerings"},
-		{"internal/rules/podcidr", []string{"peering/v1alpha1"}, "podcidr is pure: the reflector and the warnings share it"},
+		{"internal/rules/podcidr", []string{"internal/network/address", "peering/v1alpha1"}, "podcidr is pure: the reflector and the warnings share it"},
 		{"internal/rules/reachability", []string{"internal/rules/podcidr", "peering/v1alpha1", "peering/network", "reflector/translate"},
 			"reachability finds what would cut off offloaded pods, and does not place them"},
 		{"internal/runtime/recovery", []string{"internal/runtime/metrics"}, library},

@@ -9,6 +9,7 @@ import (
 
 	networkingv1 "k8s.io/api/networking/v1"
 
+	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -25,7 +26,7 @@ type Set struct {
 func Of(p *v1alpha1.Peering) Set {
 	var s Set
 	if status := p.Status.Tunnel; status != nil && status.Local != nil && status.PodSource != "Cilium" {
-		s.Home = podCIDRs(status.Local.Ranges, nil)
+		s.Home = homeCIDRs(status.Local.Ranges)
 		for _, r := range status.Local.Ranges {
 			if cidr, err := netip.ParsePrefix(r.CIDR); err == nil && r.StandsFor != "" {
 				s.Transit = append(s.Transit, cidr.Masked())
@@ -34,28 +35,42 @@ func Of(p *v1alpha1.Peering) Set {
 	}
 
 	if spec := p.Spec.Tunnel; spec != nil && spec.Remote != nil {
-		s.Peer = podCIDRs(spec.Remote.Ranges, spec.Aliases)
+		s.Peer = peerCIDRs(spec.Remote.Ranges, spec.Aliases)
 	}
 	return s
 }
 
-func podCIDRs(ranges []v1alpha1.NetworkRange, aliases []v1alpha1.Alias) []netip.Prefix {
-	byKind := map[v1alpha1.RangeKind][]netip.Prefix{}
-	for _, r := range ranges {
-		if i := slices.IndexFunc(aliases, func(a v1alpha1.Alias) bool { return a.Range == r.CIDR }); i >= 0 {
-			r.CIDR = aliases[i].As
-		}
-
-		// Transit CIDRs and single external endpoints are announced as node CIDRs too.
-		if cidr, err := netip.ParsePrefix(r.CIDR); err == nil && r.StandsFor == "" && !cidr.IsSingleIP() {
-			byKind[r.Kind] = append(byKind[r.Kind], cidr.Masked())
-		}
-	}
-
-	if pods := byKind[v1alpha1.RangePods]; len(pods) > 0 {
+func homeCIDRs(ranges []v1alpha1.NetworkRange) []netip.Prefix {
+	if pods := cidrsOfKind(ranges, v1alpha1.RangePods); len(pods) > 0 {
 		return pods
 	}
-	return byKind[v1alpha1.RangeNodes]
+	return cidrsOfKind(ranges, v1alpha1.RangeNodes)
+}
+
+// peerCIDRs includes the node CIDRs that may have pods, because a peer that outgrows its pod CIDRs announces such CIDRs.
+func peerCIDRs(ranges []v1alpha1.NetworkRange, aliases []v1alpha1.Alias) []netip.Prefix {
+	pods := cidrsOfKind(ranges, v1alpha1.RangePods)
+	announced := slices.Concat(pods, address.WithPods(cidrsOfKind(ranges, v1alpha1.RangeNodes), pods))
+
+	seen := slices.Clone(announced)
+	for _, a := range aliases {
+		cidr, _ := netip.ParsePrefix(a.Range) // an invalid CIDR matches none
+		i := slices.Index(announced, cidr.Masked())
+		if as, err := netip.ParsePrefix(a.As); err == nil && i >= 0 {
+			seen[i] = as.Masked()
+		}
+	}
+	return seen
+}
+
+// cidrsOfKind omits transit CIDRs and single external endpoints, which are announced as node CIDRs too.
+func cidrsOfKind(ranges []v1alpha1.NetworkRange, kind v1alpha1.RangeKind) (cidrs []netip.Prefix) {
+	for _, r := range ranges {
+		if cidr, err := netip.ParsePrefix(r.CIDR); err == nil && r.Kind == kind && r.StandsFor == "" && !cidr.IsSingleIP() {
+			cidrs = append(cidrs, cidr.Masked())
+		}
+	}
+	return cidrs
 }
 
 // Equal reports whether two Sets have the same CIDRs.

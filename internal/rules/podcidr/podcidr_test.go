@@ -23,6 +23,8 @@ func TestOf(t *testing.T) {
 		"Cilium":         {"status: {tunnel: {podSource: Cilium, local: {ranges: [" + pods + "]}}}", "{[] [] []}"},
 		"a flat peer": {"spec: {tunnel: {aliases: [{range: 10.2.0.0/24, as: 100.64.0.0/24}], remote: {ranges: [" + nodes + "]}}}",
 			"{[] [100.64.0.0/24] []}"},
+		"a peer that has grown": {"spec: {tunnel: {aliases: [{range: 10.1.2.0/23, as: 100.64.0.0/23}], remote: {ranges: [" +
+			"{kind: Pods, cidr: 10.1.0.0/23}, {kind: Nodes, cidr: 10.1.2.0/23}, " + nodes + "]}}}", "{[] [10.1.0.0/23 100.64.0.0/23] []}"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var p v1alpha1.Peering
