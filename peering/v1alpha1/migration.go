@@ -90,7 +90,7 @@ type MigrationSpec struct {
 	StepTimeout *metav1.Duration `json:"stepTimeout,omitempty"`
 
 	// allowUnreachable lets the Migration start even if its pods would lose traffic in the peer: traffic from a cloud
-	// load balancer that targets pod IPs, or traffic that Cilium allows by pod labels. Moves home and rollbacks never
+	// load balancer that targets pod IPs, or traffic that a network policy allows only at home. Moves home and rollbacks never
 	// need it. Setting it does not restart a refused Migration. Defaults to false.
 	// +optional
 	AllowUnreachable bool `json:"allowUnreachable,omitempty"`
@@ -287,7 +287,7 @@ const (
 )
 
 // ConditionReachable of a Migration, or of an OffloadPolicy with when: Burst, is False with ReasonUnreachableInPeer if a cloud load
-// balancer or a network policy under Cilium cuts off its pods in a peer. Otherwise it is absent.
+// balancer or a network policy cuts off its pods in a peer. Otherwise it is absent.
 const (
 	ConditionReachable      = "Reachable"
 	ReasonUnreachableInPeer = "UnreachableInPeer"

@@ -73,7 +73,7 @@ spec:
               allowUnreachable:
                 description: |-
                   allowUnreachable lets the Migration start even if its pods would lose traffic in the peer: traffic from a cloud
-                  load balancer that targets pod IPs, or traffic that Cilium allows by pod labels. Moves home and rollbacks never
+                  load balancer that targets pod IPs, or traffic that a network policy allows only at home. Moves home and rollbacks never
                   need it. Setting it does not restart a refused Migration. Defaults to false.
                 type: boolean
               gate:
