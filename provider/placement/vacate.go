@@ -145,7 +145,7 @@ func (d Departure) decide(pod *corev1.Pod, w departingWorkload) (removal.Step, H
 	switch {
 	case pod.DeletionTimestamp != nil:
 		return removal.Step{}, HoldTerminating
-	case d.Force && (stranded || w.stalled):
+	case d.Force && (stranded || w.stalled || podstatus.LacksNetwork(pod)): // no budget would recover
 		return removal.Step{Pod: pod, Method: removal.Delete}, ""
 	case stranded && pod.Status.Phase == corev1.PodRunning:
 		return removal.Step{}, HoldNoPlace

@@ -75,6 +75,7 @@ func TestVacate(t *testing.T) {
 		"a Job":                        {kind: "Job", pods: "RR", want: []any{evict, evict}},
 		"a pod that is not Ready":      {pods: "sR", want: []any{evict, HoldWorkload}},
 		"no network":                   {pods: "ddd", workload: Workload{Replicas: 3}, want: []any{HoldWorkload, HoldWorkload, evict}},
+		"no network, forced":           {pods: "dd", force: true, want: []any{removal.Delete, removal.Delete}},
 		"no network, one terminates":   {pods: "dt", others: "s", workload: Workload{Replicas: 2}, want: []any{HoldWorkload, HoldTerminating}},
 		"no network, a StatefulSet":    {kind: stateful, pods: "dd", want: []any{HoldWorkload, evict}},
 		"no replacement yet":           {pods: "R", workload: Workload{Replicas: 2}, want: []any{HoldWorkload}},
