@@ -172,7 +172,7 @@ func (f *fixture) testCopy(t *testing.T) {
 	}
 
 	cp := f.kubectl(t, f.home, "cp", "-c", "main", big, "tool:/tmp/big")
-	cp.Env = append(cp.Env, "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false") // SPDY takes half as long
+	cp.Env = append(cp.Environ(), "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false") // SPDY takes half as long
 	if out, err := cp.CombinedOutput(); err != nil {
 		t.Fatalf("cp of %d MiB: %v\n%s", size>>20, err, out)
 	}
