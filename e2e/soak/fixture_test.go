@@ -144,7 +144,8 @@ func (f *fixture) startSpillway(ctx context.Context, c *cluster, replicas int) e
 	for i := range replicas {
 		controller, err := f.lab.Start(ctx, lab.Process{
 			Name: fmt.Sprintf("%s-%d-%s", c.Name(), i, lab.Spillwayd), Path: filepath.Join(f.programs, lab.Spillwayd),
-			Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", c.Name(), "--webhook-address", "127.0.0.1:0"},
+			Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", c.Name(), "--webhook-address", "127.0.0.1:0",
+				"--identity", fmt.Sprint("replica-", i)}, // with the host name, both would lead
 		})
 		if err != nil {
 			return err
