@@ -50,6 +50,11 @@ func TestScenarios(t *testing.T) {
 		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespacePrefix + "other-gates"}}, metav1.CreateOptions{})
 	check(t, err)
 
+	// A Migration may use every pool, and this lab has no autoscaler that would add a node to the empty one.
+	const emptyPool = " spillway-cloud.elastic --context home"
+	start(t, f.command(t.Context(), kubectl, "cordon"+emptyPool))(0)
+	defer func() { start(t, f.command(t.Context(), kubectl, "uncordon"+emptyPool))(0) }()
+
 	flags := "-context home -remote-context cloud -registry " + f.startRegistry(t)
 	for _, test := range []struct {
 		name, flags string
