@@ -27,12 +27,26 @@ const (
 type session struct {
 	selected              endpoint.Selection // at the last step
 	firstReset, lastReset time.Time          // since the path went down; zero while it is up
+	lastUp                time.Time          // zero once the responder has reset the session
 }
 
 // step reports whether the session must be reset now, unless a handshake has completed after since.
 func (s *session) step(now time.Time, selected endpoint.Selection, state probe.State, initiator bool) (since time.Time, reset bool) {
 	previous := s.selected
 	s.selected = selected
+
+	if state.Up {
+		s.lastUp = now
+	}
+
+	// The initiator's new gateway cannot reach a responder behind NAT, whose WireGuard would keep the dead session for 15 s.
+	// So the responder resets it once, if the initiator has not done so in time.
+	overdue := !s.lastUp.IsZero() && now.Sub(s.lastUp) >= resetBackoffDelay
+	if overdue && !initiator && selected.Addr.IsValid() && selected.Transport == previous.Transport {
+		since = s.lastUp
+		s.lastUp = time.Time{}
+		return since, true
+	}
 
 	// Only the initiator of the probes retries, because two sides would keep destroying each other's sessions.
 	if state.Up || state.Undecided || !initiator {

@@ -30,6 +30,8 @@ func TestSession_Resets(t *testing.T) {
 		"the engine handles the first endpoint":           {after: a, want: "0 1 2 3 4 6 9 13 17"},
 		"the backoff ends when the path comes up":         {before: a, after: a, upFrom: 10, upTo: 17, want: "0 1 2 3 4 6 9 17 18 19"},
 		"the responder does not retry":                    {before: a, after: b, responder: true},
+		"the responder resets a lost session once":        {before: a, after: a, responder: true, upTo: 5, want: "7"},
+		"a responder without an endpoint waits":           {responder: true, upTo: 5},
 		"the responder leaves TLS":                        {before: relay, after: a, responder: true, want: "11"},
 		"a path that is up leaves TLS":                    {before: relay, after: a, upTo: 20, want: "11"},
 	} {
