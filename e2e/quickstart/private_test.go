@@ -45,11 +45,15 @@ spillway install --context cloud -f charts/spillway/examples/eks.yaml`)
 	sh.mustRun("lab allow --lab private cloud udp/5380 udp/7947 udp/51840\n" + peer)
 	sh.eventually("the path works", doctor)
 
-	old := sh.mustRun(holder)
-	sh.mustRun("kubectl --context cloud -n spillway-node delete pod --field-selector spec.nodeName=" + old)
-	sh.eventually("the path works after a failover", fmt.Sprintf("test \"$(%s)\" != %s\n%s", holder, old, doctor))
+	failOver := func() {
+		old := sh.mustRun(holder)
+		sh.mustRun("kubectl --context cloud -n spillway-node delete pod --field-selector spec.nodeName=" + old)
+		sh.eventually("the path works after a failover", fmt.Sprintf("test \"$(%s)\" != %s\n%s", holder, old, doctor))
+	}
+	failOver()
 
 	sh.mustRun("spillway upgrade --context cloud -f charts/spillway/examples/aks-load-balancer.yaml")
+	failOver() // the tunnel's existing flow would not notice the new policy
 	sh.eventually("pods connect with externalTrafficPolicy Local", doctor+" --pods")
 }
 

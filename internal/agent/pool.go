@@ -108,31 +108,37 @@ func (a *Agent) shutDownPool() {
 }
 
 // observeLeases passes the holders of the slots' Leases to the pool, so that a gateway that is partitioned from the
-// others learns that it was replaced.
-func (a *Agent) observeLeases(ctx context.Context, slots int) {
+// others learns that it was replaced, and a holder corrects its Lease. It returns the slots that this node still holds.
+func (a *Agent) observeLeases(ctx context.Context, slots int) (held []int) {
 	a.mu.Lock()
 	pool := a.pool
 	a.mu.Unlock()
+
+	if pool == nil {
+		return nil
+	}
 
 	for slot := range slots {
 		ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 		node, epoch, err := a.view.Holder(ctx, slot)
 		cancel()
-		if err == nil && pool != nil && node != "" {
+		if err == nil && node != "" {
 			pool.Observe(slot, gateway.Holder{Node: node, Epoch: epoch})
 		}
 	}
+
+	for slot, holder := range pool.Holders() {
+		if holder.Node == a.cfg.Node {
+			held = append(held, slot)
+		}
+	}
+	return held
 }
 
-// leaseFence fences gateway slots with Leases. It treats an API server that does not respond within fenceTimeout as
-// unreachable, because the slot is down while it waits.
+// leaseFence fences gateway slots with Leases. It treats an API server that does not respond in time as unreachable.
 type leaseFence struct{ view *view.View }
 
-const fenceTimeout = 300 * time.Millisecond
-
 func (f leaseFence) Take(ctx context.Context, slot int, node string) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
-	defer cancel()
 	epoch, err := f.view.TakeLease(ctx, slot, node)
 	var status apierrors.APIStatus
 	if err != nil && !errors.As(err, &status) {

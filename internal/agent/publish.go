@@ -24,6 +24,8 @@ const (
 	// publishRetryDelay is the delay before a failed write is retried. publishTimeout bounds one request.
 	publishRetryDelay = time.Second
 	publishTimeout    = 2 * time.Second
+	// republishDelay is how long after a write the cached status may still name another node.
+	republishDelay = 5 * time.Second
 )
 
 // publisher writes the paths of this node's slots to the status of the Peerings: state changes immediately, and
@@ -70,7 +72,7 @@ func (p *publisher) publish(ctx context.Context) bool {
 
 	var due []probe.Key
 	for key, path := range current {
-		if p.isDue(key, path, time.Now()) {
+		if p.isDue(key, path, p.agent.view.PathNode(key.Peer, key.Slot), time.Now()) {
 			due = append(due, key)
 		}
 	}
@@ -106,11 +108,16 @@ func (p *publisher) publish(ctx context.Context) bool {
 }
 
 // isDue reports whether a path must be written. RTT, loss and byte counters are statistics, which are rate-limited.
-func (p *publisher) isDue(key probe.Key, path view.Path, now time.Time) bool {
+// statusNode is the node that the status names: a replaced holder writes too, until it learns of its successor.
+func (p *publisher) isDue(key probe.Key, path view.Path, statusNode string, now time.Time) bool {
 	last, ok := p.published[key]
 	if !ok {
 		return true
 	}
+	if statusNode != path.Node && now.Sub(last.at) >= republishDelay {
+		return true
+	}
+
 	routeChanged := path.Transport != last.path.Transport || path.Endpoint != last.path.Endpoint || path.MTU != last.path.MTU
 	healthChanged := path.Up != last.path.Up || !path.Since.Equal(last.path.Since) || !slices.Equal(path.Unreached, last.path.Unreached)
 	stateChanged := routeChanged || healthChanged

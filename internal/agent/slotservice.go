@@ -27,7 +27,7 @@ func (a *Agent) syncSlotServices(ctx context.Context) {
 		a.mu.Unlock()
 
 		if len(held) > 0 {
-			a.observeLeases(ctx, slots)
+			held = a.observeLeases(ctx, slots)
 		}
 
 		for _, slot := range held {

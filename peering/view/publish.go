@@ -61,6 +61,21 @@ func (v *View) Publish(ctx context.Context, peering string, p Path) error {
 	return nil
 }
 
+// PathNode returns the node that the cached status of a Peering names for a slot, or "".
+func (v *View) PathNode(peering string, slot int) string {
+	p, ok := v.peerings.Get("", peering)
+	if !ok || p.Status.Tunnel == nil {
+		return ""
+	}
+
+	for _, path := range p.Status.Tunnel.Paths {
+		if int(path.Slot) == slot {
+			return path.Node
+		}
+	}
+	return ""
+}
+
 // LeaseName returns the name of the Lease, in the system namespace, that records the holder of a slot.
 func LeaseName(slot int) string { return v1alpha1.GatewayPrefix + strconv.Itoa(slot) }
 

@@ -88,7 +88,7 @@ func trimPeering(p *v1alpha1.Peering) {
 
 	if tunnel := status.Tunnel; tunnel != nil {
 		for i, path := range tunnel.Paths {
-			tunnel.Paths[i] = v1alpha1.TunnelPath{Up: path.Up, MTU: path.MTU}
+			tunnel.Paths[i] = v1alpha1.TunnelPath{Slot: path.Slot, Node: path.Node, Up: path.Up, MTU: path.MTU}
 		}
 		tunnel.KeyRotation = nil
 		tunnel.IsolatedNodes = nil

@@ -33,6 +33,15 @@ func (t *slotTable) monitored() []string {
 	return names
 }
 
+// restartMonitoring forgets the pings and heartbeats of a member that has taken a slot. Only holders are monitored, so
+// a member that was lost as a holder would otherwise still count as lost, and lose the slot again at once.
+func (t *slotTable) restartMonitoring(name string, now time.Time) {
+	if m, ok := t.members[name]; ok {
+		m.lastHeartbeat = time.Time{}
+		t.recordPing(name, true, now)
+	}
+}
+
 // pingTargets returns the monitored members whose heartbeat is overdue, including those of chart 0.2, which send none. If the
 // caller runs on schedule, a heartbeat that has just become overdue counts as a missed ping.
 func (t *slotTable) pingTargets(now time.Time, onSchedule bool) []string {

@@ -30,6 +30,7 @@ type testNetwork struct {
 	partition map[string]int           // by address; only nodes in the same partition communicate, and a negative value isolates a node
 	sendDelay map[string]time.Duration // by sender address
 	dialDelay map[string]time.Duration // by destination address
+	udpClosed bool
 	pools     map[string]*Pool
 	stops     map[string]func()
 }
@@ -57,8 +58,12 @@ func (f faultyTransport) WriteTo(b []byte, address string) (time.Time, error) {
 
 	f.net.mu.Lock()
 	delay := f.net.sendDelay[f.self]
+	closed := f.net.udpClosed
 	f.net.mu.Unlock()
 
+	if closed {
+		return time.Now(), nil
+	}
 	if delay > 0 {
 		b = slices.Clone(b)
 		time.AfterFunc(delay, func() { _, _ = f.Transport.WriteTo(b, address) }) // like UDP: a lost packet is not reported

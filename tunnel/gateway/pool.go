@@ -168,10 +168,10 @@ func (p *Pool) Drop(slot int) {
 	p.updateTable(func(t *slotTable, now time.Time) { t.drop(slot, now) })
 }
 
-// Observe records a holder that was learned outside the pool, for example from the fence. The holder is accepted if its
-// epoch is the highest known. This keeps a node that is partitioned from the pool up to date.
+// Observe records the holder that the fence names. The holder is accepted if its epoch is the highest known, which keeps
+// a node that is partitioned from the pool up to date. Otherwise, if this node holds the slot, it corrects the fence.
 func (p *Pool) Observe(slot int, h Holder) {
-	p.updateTable(func(t *slotTable, now time.Time) { t.observe(slot, h, now) })
+	p.updateTable(func(t *slotTable, now time.Time) { t.observeFence(slot, h, now) })
 }
 
 // updateTable calls f under the lock and wakes the main loop.

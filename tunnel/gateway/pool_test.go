@@ -22,11 +22,18 @@ import (
 type fakeFence struct {
 	mu          sync.Mutex
 	unreachable bool
+	latency     time.Duration
 	epoch       [MaxSlots]uint64
 	node        [MaxSlots]string
 }
 
-func (f *fakeFence) Take(_ context.Context, slot int, node string) (uint64, error) {
+func (f *fakeFence) Take(ctx context.Context, slot int, node string) (uint64, error) {
+	select {
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	case <-time.After(f.latency):
+	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.unreachable {

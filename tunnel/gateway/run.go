@@ -24,7 +24,8 @@ const (
 	joinInterval           = time.Second      // a new agent that finds no members takes slots after startupGracePeriod
 	maxJoinBatch           = 4                // nodes per attempt
 	nonGatewayJoinInterval = 30 * time.Second
-	fenceTimeout           = 500 * time.Millisecond
+	fenceTimeout           = 300 * time.Millisecond // short, because the slot is down meanwhile
+	refenceTimeout         = 5 * time.Second        // replaces fenceTimeout for a slot that this node already holds
 	handoverTimeout        = 120 * time.Millisecond // for other gateways to take the slots of a leaving node
 	leaveTimeout           = 80 * time.Millisecond
 	gossipTimeout          = 100 * time.Millisecond
@@ -128,10 +129,14 @@ func (r *runner) take(ctx context.Context, slot int) {
 	err := ErrUnreachable
 	r.mu.Lock()
 	reason := r.table.takeoverReason(slot, time.Now())
+	timeout := fenceTimeout
+	if _, held := r.table.own[slot]; held {
+		timeout = refenceTimeout
+	}
 	r.mu.Unlock()
 
 	if r.config.Fence != nil {
-		ctx, stop := context.WithTimeout(ctx, fenceTimeout)
+		ctx, stop := context.WithTimeout(ctx, timeout)
 		epoch, err = r.config.Fence.Take(ctx, slot, r.config.Node)
 		stop()
 	}

@@ -49,7 +49,7 @@ type member struct {
 	misses          int       // consecutive unanswered pings
 	silentSince     time.Time // time of the first miss
 	lastIndirectAck time.Time // when another member last reached it
-	lastHeartbeat   time.Time
+	lastHeartbeat   time.Time // zero if none has arrived since it last took a slot
 	demotedAt       time.Time // when this node learned that it is not a gateway; zero if it is one
 	lost            bool      // unreachable both directly and indirectly
 }
@@ -150,13 +150,32 @@ func (t *slotTable) observe(slot int, h Holder, now time.Time) {
 		return
 	}
 
+	if h.Node != t.latest[slot].Node {
+		t.restartMonitoring(h.Node, now)
+	}
 	t.latest[slot] = h
 	t.observedAt[slot] = now
-	if _, held := t.own[slot]; held && h.Node != t.self {
+
+	switch c, held := t.own[slot]; {
+	case !held:
+	case h.Node == t.self: // the fence granted a request after it had timed out
+		c.epoch = h.Epoch
+		t.own[slot] = c
+	default:
 		if len(t.own) == 1 && !t.leaving && t.isGateway(t.self) { // losing one of several slots is rebalancing
 			t.backoff.recordFalseAlarm(now)
 		}
 		delete(t.own, slot)
+	}
+}
+
+// observeFence records the fence's holder of a slot. Claims made without the fence outrun its epochs, so the fence can
+// name a node that has lost against this one. This node then fences its claim again, unless that node announces a higher
+// epoch first.
+func (t *slotTable) observeFence(slot int, h Holder, now time.Time) {
+	t.observe(slot, h, now)
+	if c := t.own[slot]; c.fenced && h.Node != t.self {
+		t.own[slot] = ownClaim{epoch: c.epoch, refenceAt: now.Add(confirmationTimeout)}
 	}
 }
 

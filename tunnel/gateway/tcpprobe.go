@@ -42,13 +42,23 @@ func (t *slotTable) tcpProbeTargets(now time.Time) map[string]netip.AddrPort {
 	return out
 }
 
+// recordTCPProbe records the result of a TCP probe. If no heartbeat of a holder has ever arrived, UDP may be closed
+// between the gateways, and they would take the slot from each other forever. Such a holder is therefore not silent while
+// it accepts connections and stays a member. Memberlist, which also pings over TCP, removes it if its process hangs.
+func (t *slotTable) recordTCPProbe(name string, connected bool, now time.Time) {
+	t.backoff.slow[name] = connected
+	if m, ok := t.members[name]; ok && connected && m.lastHeartbeat.IsZero() {
+		m.silentSince = now
+	}
+}
+
 // tcpProbe checks whether a silent gateway is merely slow. Its kernel accepts connections if the process is starved of
 // CPU, and refuses them if the process has exited. A dead node does not respond.
 func (r *runner) tcpProbe(name string, target netip.AddrPort) {
 	connected := r.config.canConnect(target)
 	r.mu.Lock()
 	wasSlow, known := r.table.backoff.slow[name]
-	r.table.backoff.slow[name] = connected
+	r.table.recordTCPProbe(name, connected, time.Now())
 	r.mu.Unlock()
 	if (wasSlow || !known) && !connected {
 		signal(r.wake)
