@@ -151,6 +151,11 @@ func checkCases() map[string]func(*snapshot) {
 		"no endpoints": func(snap *snapshot) {
 			snap.editNetworks(func(n *v1alpha1.ClusterNetwork) { n.Gateways[0].Endpoints = nil })
 		},
+		"private clusters": func(snap *snapshot) {
+			snap.editNetworks(func(n *v1alpha1.ClusterNetwork) { n.Gateways[0].Endpoints = []string{"192.168.1.10:51820"} })
+			snap.clusters[home].setPathDown(0, 900)
+			snap.clusters[cloud].setPathDown(0, 900)
+		},
 		"packets from home lost": func(snap *snapshot) {
 			snap.clusters[home].setPathDown(0, 900)
 			snap.clusters[cloud].setPathDown(0, 0)

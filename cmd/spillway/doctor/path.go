@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/gatewayadvice"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/tunnel/report"
@@ -69,6 +70,9 @@ func checkEndpoints(snap snapshot) finding {
 		if len(snap.clusters) == 2 {
 			remote = snap.clusters[1].path(slot)
 		}
+		if snap.lacksPublicEndpoint(local, remote) {
+			return failed(gatewayadvice.ForPrivate(slotPort(slot, local.Endpoint)), "slot %d: neither cluster reaches the other's gateways", slot)
+		}
 		if f := snap.checkDirection(slot, local, remote); f.outcome == hopFailed {
 			return f
 		}
@@ -89,16 +93,32 @@ func hasEndpoint(network *v1alpha1.ClusterNetwork, slot int) bool {
 		len(network.Gateways[slot].Endpoints)+len(network.Gateways[slot].TLSEndpoints) > 0
 }
 
+// lacksPublicEndpoint reports whether both clusters announce only private addresses, and no packet shows that a VPN or a
+// LAN connects them. remote may be nil.
+func (snap snapshot) lacksPublicEndpoint(local, remote *report.Path) bool {
+	hasReceived := func(p *report.Path) bool { return p != nil && (p.Up || p.RxBytes > 0 || p.HandshakeUnix != 0) }
+	hasRejected := func(s clusterState) bool { return s.rejectedPackets(report.ByHandshake) > 0 }
+	if hasReceived(local) || hasReceived(remote) || slices.ContainsFunc(snap.clusters, hasRejected) {
+		return false
+	}
+	return gatewayadvice.AllPrivate(snap.clusters[0].peering)
+}
+
+// slotPort returns the port of an endpoint or, without one, the slot's default.
+func slotPort(slot int, endpoint string) string {
+	if _, port, err := net.SplitHostPort(endpoint); err == nil {
+		return port
+	}
+	return fmt.Sprint(v1alpha1.TunnelPort + slot)
+}
+
 // checkDirection compares what each end sends with what the other receives. remote is nil if only one cluster was
 // inspected.
 func (snap snapshot) checkDirection(slot int, local, remote *report.Path) finding {
 	localName := snap.clusters[0].context
 	remoteName := "the peer"
 	firewallAdvice := func(target, endpoint string) string {
-		port := fmt.Sprint(v1alpha1.TunnelPort + slot)
-		if _, endpointPort, err := net.SplitHostPort(endpoint); err == nil {
-			port = endpointPort
-		}
+		port := slotPort(slot, endpoint)
 		return fmt.Sprintf("Open UDP %s (or TCP %[1]s for TLS) towards the gateways of %s: firewall, security group, port forwarding to %s.", port, target,
 			console.OrDash(endpoint))
 	}

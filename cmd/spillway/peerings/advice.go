@@ -98,8 +98,7 @@ func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 		return "Wait a few seconds; if it persists, run `spillway peer` again with the same contexts to exchange the clusters' network information."
 	case v1alpha1.ReasonNoHandshake:
 		if gatewayadvice.AllPrivate(p) {
-			return fmt.Sprintf("Both clusters announce only private addresses. %s If a VPN or a LAN connects the nodes, open UDP %s in it instead. %s",
-				gatewayadvice.Create(cluster.KubeconfigRef{Context: "CLOUD"}, "the one in a cloud"), gatewayPort(p), doctor)
+			return gatewayadvice.ForPrivate(gatewayPort(p)) + " " + doctor
 		}
 		return fmt.Sprintf("Open UDP %s (or TCP %[1]s) to the gateways of one of the clusters. %s", gatewayPort(p), doctor)
 	case v1alpha1.ReasonLargePacketsLost:

@@ -43,6 +43,12 @@ func Create(ref cluster.KubeconfigRef, name string) string {
 		ref.Spillway("upgrade --set network.loadBalancer.enabled=true") + "`."
 }
 
+// ForPrivate says how to connect two clusters for which AllPrivate is true. port is the tunnel's.
+func ForPrivate(port string) string {
+	return "Both clusters announce only private addresses. " + Create(cluster.KubeconfigRef{Context: "CLOUD"}, "the one in a cloud") +
+		" If a VPN or a LAN connects the nodes, open UDP " + port + " in it instead."
+}
+
 // ForService says what to do if the gateways of a cluster do not respond although it has the Service ServiceName.
 func ForService(ref cluster.KubeconfigRef, service *corev1.Service) string {
 	describe := "`" + ref.Kubectl("-n", v1alpha1.SystemNamespace, "describe service", ServiceName) + "`"
