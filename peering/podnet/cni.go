@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
@@ -12,7 +13,13 @@ import (
 // AnnotationOVN is set on Nodes by OVN-Kubernetes, OpenShift's CNI, for example {"default": ["10.128.0.0/23"]}.
 const AnnotationOVN = "k8s.ovn.org/node-subnets"
 
-// cniKind is a resource in which a CNI records the pod CIDRs of nodes.
+const (
+	// calicoV3Group is served either by CRDs, or by Calico's API server as a view of crd.projectcalico.org.
+	calicoV3Group = "projectcalico.org"
+	ipPools       = "ippools"
+)
+
+// cniKind is a resource in which a CNI records the pod CIDRs of nodes, or the pools that they come from.
 type cniKind struct {
 	source   Source
 	resource schema.GroupVersionResource
@@ -21,11 +28,39 @@ type cniKind struct {
 }
 
 func cniKinds() []cniKind {
+	v1 := schema.GroupVersion{Group: "crd.projectcalico.org", Version: "v1"}
+	v3 := schema.GroupVersion{Group: calicoV3Group, Version: "v3"}
 	return []cniKind{
-		{Calico, schema.GroupVersionResource{Group: "crd.projectcalico.org", Version: "v1", Resource: "blockaffinities"},
-			readBlockAffinity},
+		{Calico, v1.WithResource(ipPools), readIPPool},
+		{Calico, v3.WithResource(ipPools), readIPPool},
+		{Calico, v1.WithResource("blockaffinities"), readBlockAffinity},
+		{Calico, v3.WithResource("blockaffinities"), readBlockAffinity},
 		{Cilium, schema.GroupVersionResource{Group: "cilium.io", Version: "v2", Resource: "ciliumnodes"}, readCiliumNode},
 	}
+}
+
+// record passes an object to finder, or its deletion if object is nil.
+func (k cniKind) record(finder *Finder, name string, object map[string]any) {
+	key := k.resource.Group + "/" + name
+	node, cidrs := k.read(object)
+	if k.resource.Resource == ipPools {
+		finder.setIPPool(key, cidrs)
+		return
+	}
+	finder.SetObject(k.source, key, node, cidrs)
+}
+
+// isAbsent reports whether an error means that the kind has nothing to read. An outage of Calico's API server hides no
+// object.
+func (k cniKind) isAbsent(err error) bool {
+	viewIsDown := k.resource.Group == calicoV3Group && apierrors.IsServiceUnavailable(err)
+	return viewIsDown || apierrors.IsNotFound(err) || apierrors.IsForbidden(err)
+}
+
+// readIPPool reads a Calico IPPool. A disabled one may still have pods.
+func readIPPool(o map[string]any) (node string, cidrs []netip.Prefix) {
+	cidr, _, _ := unstructured.NestedString(o, "spec", "cidr")
+	return "", prefixes([]string{cidr})
 }
 
 // readBlockAffinity reads a Calico IPAM block. A block that is pending deletion may still have pods.

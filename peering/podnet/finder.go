@@ -18,9 +18,10 @@ type Finder struct {
 	onChange func()
 
 	mu       sync.Mutex
-	nodes    map[string][]netip.Addr // guarded by mu; the IPs of real nodes, by name
-	pods     map[types.UID]podEntry  // guarded by mu; excludes hostNetwork pods
-	order    int                     // guarded by mu; sequence number of the latest podEntry
+	nodes    map[string][]netip.Addr   // guarded by mu; the IPs of real nodes, by name
+	pods     map[types.UID]podEntry    // guarded by mu; excludes hostNetwork pods
+	order    int                       // guarded by mu; sequence number of the latest podEntry
+	ipPools  map[string][]netip.Prefix // guarded by mu; by object
 	declared map[Source]map[string]map[string][]netip.Prefix
 	network  Network   // guarded by mu; the last result of AssignCIDRs
 	index    nodeIndex // guarded by mu; built from network
@@ -37,7 +38,7 @@ type podEntry struct {
 func NewFinder(onChange func()) *Finder {
 	return &Finder{
 		onChange: onChange, nodes: map[string][]netip.Addr{}, pods: map[types.UID]podEntry{}, stale: true,
-		declared: map[Source]map[string]map[string][]netip.Prefix{},
+		declared: map[Source]map[string]map[string][]netip.Prefix{}, ipPools: map[string][]netip.Prefix{},
 	}
 }
 
@@ -73,6 +74,28 @@ func (f *Finder) SetNode(name string, node *corev1.Node) {
 func (f *Finder) SetObject(source Source, object, node string, cidrs []netip.Prefix) {
 	f.mu.Lock()
 	f.markAndUnlock(f.declare(source, object, node, cidrs))
+}
+
+// setIPPool records an IPPool, or its deletion if cidrs is empty. It needs no onChange: a pool matters only to new blocks.
+func (f *Finder) setIPPool(object string, cidrs []netip.Prefix) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if len(cidrs) == 0 {
+		delete(f.ipPools, object)
+		return
+	}
+	f.ipPools[object] = cidrs
+}
+
+// IPPools returns the sorted CIDRs of Calico's IPPools.
+func (f *Finder) IPPools() []netip.Prefix {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	pools := slices.Concat(slices.Collect(maps.Values(f.ipPools))...)
+	slices.SortFunc(pools, netip.Prefix.Compare)
+	return slices.Compact(pools)
 }
 
 // declare records the CIDRs that an object assigns to a node and reports whether they changed. mu must be held.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
@@ -20,7 +19,7 @@ func LoadCNIObjects(ctx context.Context, config *rest.Config, finder *Finder) er
 
 	for _, k := range cniKinds() {
 		list, err := client.Resource(k.resource).List(ctx, metav1.ListOptions{})
-		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		if k.isAbsent(err) {
 			continue
 		}
 		if err != nil {
@@ -28,8 +27,7 @@ func LoadCNIObjects(ctx context.Context, config *rest.Config, finder *Finder) er
 		}
 
 		for i := range list.Items {
-			node, cidrs := k.read(list.Items[i].Object)
-			finder.SetObject(k.source, list.Items[i].GetName(), node, cidrs)
+			k.record(finder, list.Items[i].GetName(), list.Items[i].Object)
 		}
 	}
 

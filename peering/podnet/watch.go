@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/dynamic"
@@ -99,18 +98,19 @@ func (o *Objects) waitForSync(ctx context.Context, all []<-chan struct{}) {
 func (o *Objects) isServed(ctx context.Context, k cniKind) (bool, error) {
 	list, err := o.discovery.ServerResourcesForGroupVersionWithContext(ctx, k.resource.GroupVersion().String())
 	if err != nil {
-		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
+		if k.isAbsent(err) {
 			err = nil
 		}
 		return false, err
 	}
 
+	served := map[string]bool{}
 	for _, r := range list.APIResources {
-		if r.Name == k.resource.Resource {
-			return true, nil
-		}
+		served[r.Name] = true
 	}
-	return false, nil
+
+	isView := k.resource.Group == calicoV3Group && !served["ipamblocks"] // Calico's API server lacks that resource
+	return served[k.resource.Resource] && !isView, nil
 }
 
 func (o *Objects) newCache(k cniKind) *informer.Cache[*unstructured.Unstructured] {
@@ -119,11 +119,10 @@ func (o *Objects) newCache(k cniKind) *informer.Cache[*unstructured.Unstructured
 		Trim: trim,
 		Changed: func(before, current *unstructured.Unstructured) {
 			if current == nil {
-				o.finder.SetObject(k.source, before.GetName(), "", nil)
+				k.record(o.finder, before.GetName(), nil)
 				return
 			}
-			node, cidrs := k.read(current.Object)
-			o.finder.SetObject(k.source, current.GetName(), node, cidrs)
+			k.record(o.finder, current.GetName(), current.Object)
 		},
 	})
 }

@@ -205,13 +205,9 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [list]
-  # Detect the cluster's pod CIDRs under Calico.
-  - apiGroups: [crd.projectcalico.org]
-    resources: [ippools]
-    verbs: [list]
   # Detect the pod CIDRs of each node, if the CNI plugin allocates them instead of Kubernetes.
-  - apiGroups: [crd.projectcalico.org]
-    resources: [blockaffinities]
+  - apiGroups: [crd.projectcalico.org, projectcalico.org]
+    resources: [blockaffinities, ippools]
     verbs: [list, watch]
   - apiGroups: [cilium.io]
     resources: [ciliumnodes]

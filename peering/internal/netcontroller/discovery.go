@@ -50,7 +50,6 @@ type networkDiscovery struct {
 // pollResult holds the data that is polled rather than watched.
 type pollResult struct {
 	serviceCIDRs   []netip.Prefix
-	ipPools        []netip.Prefix
 	apiServiceIPs  []netip.Addr
 	apiServerAddrs []netip.Addr
 	podSubnets     []netip.Prefix    // subnets around the IPs of the polled pods, excluding hostNetwork pods
@@ -132,7 +131,7 @@ func (d *networkDiscovery) clusterInfo() network.ClusterNetworkInfo {
 		Gateways: d.cfg.Network.Gateways, Pods: d.cfg.Network.PodRanges, Services: found.serviceCIDRs, API: found.apiServiceIPs,
 		PodNets: found.podSubnets, Service: map[int]*corev1.Service{}, Holder: map[int]string{}, Port: d.cfg.Network.Port,
 		Reserved: slices.Clone(d.cfg.Network.Reserved), Outside: outside, Places: d.podCIDRs.byNode(), Samples: map[string]netip.Addr{},
-		Scattered: d.podCIDRs.isScattered(), IPPools: found.ipPools,
+		Scattered: d.podCIDRs.isScattered(), IPPools: d.podCIDRs.finder.IPPools(),
 	}
 
 	for node, pod := range found.samples {
@@ -277,8 +276,7 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 
 	found.podSubnets = address.Merge(found.podSubnets)
 	found.samples = samplePods(pods)
-	found.ipPools, err = d.podCIDRs.listIPPools(ctx)
-	return found, err
+	return found, nil
 }
 
 // listServiceCIDRs returns the cluster's Service CIDRs. Kubernetes before 1.33 does not serve them, so there they are

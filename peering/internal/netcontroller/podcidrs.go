@@ -74,14 +74,6 @@ func (p *podCIDRTracker) isScattered() bool {
 	return isClosed(p.needed) && p.finder.Network().Source == podnet.Pods
 }
 
-// listIPPools returns the CNI plugin's pools, unless spec.podCIDRs is correct.
-func (p *podCIDRTracker) listIPPools(ctx context.Context) ([]netip.Prefix, error) {
-	if !isClosed(p.needed) {
-		return nil, nil
-	}
-	return podnet.ListIPPools(ctx, p.cfg.REST)
-}
-
 func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
