@@ -122,8 +122,11 @@ func calicoObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 		} `json:"spec"`
 	}
 
-	if err := getJSON(ctx, c.Kube, "/apis/crd.projectcalico.org/v1/felixconfigurations/default", &felix); err != nil ||
-		!felix.Spec.BPFEnabled {
+	err := getJSON(ctx, c.Kube, "/apis/crd.projectcalico.org/v1/felixconfigurations/default", &felix)
+	if apierrors.IsNotFound(err) { // Calico can have its CRDs in either group
+		err = getJSON(ctx, c.Kube, "/apis/projectcalico.org/v3/felixconfigurations/default", &felix)
+	}
+	if err != nil || !felix.Spec.BPFEnabled {
 		return Obstacle{}, err
 	}
 

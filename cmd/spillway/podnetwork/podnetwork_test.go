@@ -16,9 +16,10 @@ import (
 // A setting is reported only if it bypasses the host's network stack. Settings that cannot be read are ignored.
 func TestFind(t *testing.T) {
 	const (
-		cilium = "/api/v1/namespaces/kube-system/configmaps/cilium-config"
-		felix  = "/apis/crd.projectcalico.org/v1/felixconfigurations/default"
-		ovn    = "/apis/operator.openshift.io/v1/networks/cluster"
+		cilium  = "/api/v1/namespaces/kube-system/configmaps/cilium-config"
+		felix   = "/apis/crd.projectcalico.org/v1/felixconfigurations/default"
+		felixV3 = "/apis/projectcalico.org/v3/felixconfigurations/default"
+		ovn     = "/apis/operator.openshift.io/v1/networks/cluster"
 	)
 
 	for name, row := range map[string]struct {
@@ -35,6 +36,7 @@ func TestFind(t *testing.T) {
 		"Calico":                  {"calico-node", felix, `{"spec":{}}`, 200, ""},
 		"Calico with eBPF":        {"calico-node", felix, `{"spec":{"bpfEnabled":true}}`, 200, `"bpfEnabled":false`},
 		"Calico with eBPF on EKS": {"aws-node calico-node", felix, `{"spec":{"bpfEnabled":true}}`, 200, `"bpfEnabled":false`},
+		"Calico with CRDs of v3":  {"calico-node", felixV3, `{"spec":{"bpfEnabled":true}}`, 200, `"bpfEnabled":false`},
 		"OpenShift": {"ovnkube-node", ovn, `{"spec":{"defaultNetwork":{"ovnKubernetesConfig":{}}}}`,
 			200, `"routingViaHost":true`},
 		"OpenShift via the host": {"ovnkube-node", ovn,
@@ -44,6 +46,10 @@ func TestFind(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == felix && row.path == felixV3 {
+					http.NotFound(w, r)
+					return
+				}
 				if r.URL.Path != row.path {
 					t.Errorf("got a request for %s, want %s", r.URL.Path, row.path)
 				}
