@@ -89,7 +89,7 @@ func SelectsNamespaces(policy *networkingv1.NetworkPolicy) bool {
 // MatchesNamespace reports whether a namespaceSelector of the policy matches a namespace with the given labels.
 func MatchesNamespace(policy *networkingv1.NetworkPolicy, namespace labels.Set) bool {
 	return slices.ContainsFunc(peersOf(policy), func(p networkingv1.NetworkPolicyPeer) bool {
-		selector, err := metav1.LabelSelectorAsSelector(p.NamespaceSelector) // nil matches nothing
+		selector, err := homeNamespaceSelector(p.NamespaceSelector)
 		return err == nil && selector.Matches(namespace)
 	})
 }
@@ -155,12 +155,9 @@ func (t *policyTranslator) ipBlockPeers(local *networkingv1.IPBlock) []networkin
 
 // selectorPeers translates a peer with selectors. Twins are matched by the same labels, and pods at home by address.
 func (t *policyTranslator) selectorPeers(local *networkingv1.NetworkPolicyPeer) []networkingv1.NetworkPolicyPeer {
-	pods := labels.Everything()
-	if local.PodSelector != nil {
-		var err error
-		if pods, err = metav1.LabelSelectorAsSelector(local.PodSelector); err != nil {
-			return nil
-		}
+	pods, ok := homePodSelector(local.PodSelector)
+	if !ok {
+		return nil
 	}
 
 	namespaces := []string{t.namespace}
@@ -202,7 +199,7 @@ func (t *policyTranslator) reachableCIDRs(cidrs []netip.Prefix) []netip.Prefix {
 }
 
 func (t *policyTranslator) matchingNamespaces(selector *metav1.LabelSelector) []string {
-	matching, err := metav1.LabelSelectorAsSelector(selector)
+	matching, err := homeNamespaceSelector(selector)
 	if err != nil || t.Namespaces == nil {
 		return nil
 	}
@@ -277,7 +274,7 @@ func isReflectedSelector(s *metav1.LabelSelector) bool {
 		return true
 	}
 	for key := range s.MatchLabels {
-		if !isReflectedLabel(key) {
+		if !KeepsLabel(key) {
 			return false
 		}
 	}
@@ -285,14 +282,14 @@ func isReflectedSelector(s *metav1.LabelSelector) bool {
 }
 
 // KeepsLabel reports whether a selector on a label matches a twin as it matches its pod.
-func KeepsLabel(key string) bool { return isReflectedLabel(key) }
+func KeepsLabel(key string) bool { return isReflectedLabel(key) && !isCalicoPodLabel(key) }
 
-func usesUnreflectedLabel(r metav1.LabelSelectorRequirement) bool { return !isReflectedLabel(r.Key) }
+func usesUnreflectedLabel(r metav1.LabelSelectorRequirement) bool { return !KeepsLabel(r.Key) }
 
 // dropUnreflectedLabels widens a selector by removing its requirements on labels that twins do not get.
 func dropUnreflectedLabels(s *metav1.LabelSelector) {
 	for key := range s.MatchLabels {
-		if !isReflectedLabel(key) {
+		if !KeepsLabel(key) {
 			delete(s.MatchLabels, key)
 		}
 	}

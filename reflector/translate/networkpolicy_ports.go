@@ -96,8 +96,8 @@ func (t *policyTranslator) targetPorts(peers []networkingv1.NetworkPolicyPeer) [
 }
 
 func (t *policyTranslator) selectedPorts(peer networkingv1.NetworkPolicyPeer) []PodPort {
-	pods, err := metav1.LabelSelectorAsSelector(cmp.Or(peer.PodSelector, &metav1.LabelSelector{}))
-	if err != nil {
+	pods, ok := homePodSelector(peer.PodSelector)
+	if !ok {
 		return nil
 	}
 

@@ -70,6 +70,12 @@ func withLabel(key, value string) *metav1.LabelSelector {
 	return &metav1.LabelSelector{MatchLabels: map[string]string{key: value}}
 }
 
+func withoutLabel(key string, values ...string) *metav1.LabelSelector {
+	return &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
+		{Key: key, Operator: metav1.LabelSelectorOpNotIn, Values: values},
+	}}
+}
+
 // peerText formats a peer as "NAMESPACES/POD LABELS" or "CIDR-EXCEPT…".
 func peerText(p networkingv1.NetworkPolicyPeer) string {
 	if p.IPBlock != nil {
@@ -115,6 +121,17 @@ func TestNetworkPolicy_Peers(t *testing.T) {
 			peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: namespaceNamed("kube-system"),
 				PodSelector: withLabel("k8s-app", "kube-dns")},
 			out: "kube-system/k8s-app=kube-dns 169.254.83.53/32",
+		},
+		"a namespace by Calico's label": {
+			peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: withLabel("projectcalico.org/name", "blog")},
+			in:   "tenant-blog/<none> 100.71.0.2/32", out: "tenant-blog/<none> 100.71.0.2/32",
+		},
+		"other namespaces by Calico's label": {
+			peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: withoutLabel("projectcalico.org/name", "shop", "blog", "kube-system")},
+			in:   "100.71.0.4/32", out: "100.71.0.4/32",
+		},
+		"other ServiceAccounts by Calico's label": {
+			peer: networkingv1.NetworkPolicyPeer{PodSelector: withoutLabel("projectcalico.org/serviceaccount", "guest")},
 		},
 		"no such namespace": {peer: networkingv1.NetworkPolicyPeer{NamespaceSelector: namespaceNamed("nowhere")}},
 		"invalid selector": {

@@ -203,6 +203,8 @@ func TestCheck_Meaning(t *testing.T) {
 		"all but both pod CIDRs": {policy: allBut("192.168.0.0/16, 100.70.0.0/16")},
 		"a label of the node": {policy: networkPolicy("shop", "podSelector: {matchLabels: {topology.kubernetes.io/zone: a}}"),
 			want: "do not keep the label topology.kubernetes.io/zone"},
+		"a label that Calico derives": {policy: networkPolicy("shop", "podSelector: {matchLabels: {projectcalico.org/serviceaccount: db}}"),
+			want: "do not keep the label projectcalico.org/serviceaccount"},
 		"labels with one provider":  {policy: from("shop", webPods)},
 		"labels with two providers": {policy: from("shop", webPods), other: strings.Replace(provider, "west", "far", 1), want: "another peer"},
 	} {
