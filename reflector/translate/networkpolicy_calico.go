@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 )
@@ -60,4 +61,20 @@ func homeNamespaceSelector(from *metav1.LabelSelector) (labels.Selector, error) 
 		}
 	}
 	return metav1.LabelSelectorAsSelector(s)
+}
+
+// MayIsolate reports whether a policy may restrict ingress to a pod of its namespace. Requirements on the labels that
+// Calico derives count as met.
+func MayIsolate(policy *networkingv1.NetworkPolicy, pod labels.Set) bool {
+	if !IsolatesIngress(policy) {
+		return false
+	}
+
+	selector, err := metav1.LabelSelectorAsSelector(&policy.Spec.PodSelector)
+	if err != nil {
+		return false
+	}
+
+	requirements, _ := selector.Requirements()
+	return !slices.ContainsFunc(requirements, func(r labels.Requirement) bool { return !isCalicoPodLabel(r.Key()) && !r.Matches(pod) })
 }

@@ -199,9 +199,10 @@ func (w *clusterPair) addTwin(i int) {
 	w.locals = append(w.locals, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "twin", Labels: set,
 		UID: types.UID(fmt.Sprint(i))}})
 
+	derived := labels.Set{calicoPrefix + "namespace": ns}
 	w.twins = append(w.twins, trafficEndpoint{
 		name: fmt.Sprint("twin ", i), ingress: true,
-		home: podIdentity{namespace: ns, namespaceLabels: w.namespaces[ns], podLabels: set, addr: a},
+		home: podIdentity{namespace: ns, namespaceLabels: w.namespaces[ns], podLabels: labels.Merge(set, derived), addr: a},
 		peer: podIdentity{namespace: w.tenant[ns], addr: w.atPeer(a),
 			namespaceLabels: labels.Set{corev1.LabelMetadataName: w.tenant[ns], "spillway.dev/tenant": "id"}},
 	})
@@ -242,7 +243,7 @@ func (w *clusterPair) env(namespace string) Env {
 
 	env.Isolated = func(set map[string]string) bool {
 		return slices.ContainsFunc(w.policies, func(p *networkingv1.NetworkPolicy) bool {
-			return p.Namespace == namespace && IsolatesIngress(p) && selectorMatches(&p.Spec.PodSelector, set)
+			return p.Namespace == namespace && MayIsolate(p, set)
 		})
 	}
 	return env
@@ -251,6 +252,10 @@ func (w *clusterPair) env(namespace string) Env {
 func (w *clusterPair) policy(i int) *networkingv1.NetworkPolicy {
 	p := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("p", i), Namespace: anyOf(w.random, "shop", "blog")}}
 	p.Spec.PodSelector = anyOf(w.random, metav1.LabelSelector{}, *w.selector())
+	if w.oneIn(10) {
+		metav1.AddLabelToSelector(&p.Spec.PodSelector, calicoPrefix+"namespace", p.Namespace)
+	}
+
 	p.Spec.PolicyTypes = anyOf(w.random, nil, []networkingv1.PolicyType{networkingv1.PolicyTypeIngress},
 		[]networkingv1.PolicyType{networkingv1.PolicyTypeEgress},
 		[]networkingv1.PolicyType{networkingv1.PolicyTypeIngress, networkingv1.PolicyTypeEgress})

@@ -84,11 +84,7 @@ func (c *Controller) isIsolated(p *core.Pair, namespace string, pod labels.Set) 
 		return false // no policy is copied that could allow traffic
 	}
 	return slices.ContainsFunc(c.policies.Local.Index(cache.NamespaceIndex, namespace), func(policy *networkingv1.NetworkPolicy) bool {
-		if !translate.IsolatesIngress(policy) {
-			return false
-		}
-		selector, err := metav1.LabelSelectorAsSelector(&policy.Spec.PodSelector)
-		return err == nil && selector.Matches(pod)
+		return translate.MayIsolate(policy, pod)
 	})
 }
 
