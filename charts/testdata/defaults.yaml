@@ -832,7 +832,7 @@ rules:
   - apiGroups: [""]
     resources: [limitranges]
     verbs: [list]
-  # Remove the movers, their keys and their NetworkPolicies.
+  # Remove the movers, their keys and their NetworkPolicies. As a provider, remove the placeholders of tenants' transfers.
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [delete]

@@ -33,6 +33,7 @@ type resultState struct {
 	uid          types.UID
 	status       *corev1.PodStatus // the final status of its twin; nil if unknown
 	hadTwin      bool              // a twin was seen, or may have been created
+	twinVersion  string            // the twin's last known resourceVersion; empty once its deletion was seen
 	noRecord     bool              // the provider has had no record since
 	missingSince time.Time         // when the record was first found missing
 }
@@ -62,7 +63,9 @@ func (c *Controller) updateResult(local *corev1.Pod, change func(*resultState)) 
 // expectResult records that a pod may have a twin, so that the provider's record is read if the twin is missing.
 func (c *Controller) expectResult(local *corev1.Pod) {
 	if awaitsResult(local) {
-		c.updateResult(local, func(s *resultState) { *s = resultState{uid: s.uid, status: s.status, hadTwin: true} })
+		c.updateResult(local, func(s *resultState) {
+			*s = resultState{uid: s.uid, status: s.status, hadTwin: true, twinVersion: s.twinVersion}
+		})
 	}
 }
 
@@ -74,9 +77,15 @@ func (c *Controller) observeResult(namespace string, twin *corev1.Pod) {
 	}
 
 	c.expectResult(local)
-	if twinresult.HasFinished(twin) {
-		c.updateResult(local, func(s *resultState) { s.status = twinresult.FinalStatus(twin) })
-	}
+	c.updateResult(local, func(s *resultState) {
+		s.twinVersion = twin.ResourceVersion
+		if twin.DeletionTimestamp != nil {
+			s.twinVersion = ""
+		}
+		if twinresult.HasFinished(twin) {
+			s.status = twinresult.FinalStatus(twin)
+		}
+	})
 }
 
 // forgetResult frees the remembered status of a pod that has just reported it. Either pod may be nil.
@@ -108,6 +117,11 @@ func (c *Controller) deletedTwinResult(ctx context.Context, ns *core.RemoteNames
 	}
 
 	status, err = c.readRecord(ctx, ns, local.UID)
+	missedDeletion := twin == nil && state.twinVersion != ""
+	if status == nil && err == nil && missedDeletion && state.missingSince.IsZero() {
+		status, err = replayResult(ctx, c.pair.Config.Remote.CoreV1().Pods(ns.Remote), local, state.twinVersion)
+	}
+
 	vanished := twin == nil && env.deletionCause == nil && core.HasStarted(local) && local.DeletionTimestamp == nil
 	c.updateResult(local, func(s *resultState) {
 		switch {
