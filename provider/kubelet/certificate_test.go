@@ -257,6 +257,7 @@ func TestCertificate_SelfSignedFallback(t *testing.T) {
 
 			signing.Store(true)
 			if conditionType == "" { // sign the pending CSR
+				eventually(t, func() bool { return c.csrName.Load() != nil }, func() string { return "no CSR was created" })
 				requests := client.CertificatesV1().CertificateSigningRequests()
 				request, err := requests.Get(t.Context(), *c.csrName.Load(), metav1.GetOptions{})
 				if err != nil {

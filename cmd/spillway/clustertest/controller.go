@@ -150,7 +150,7 @@ func (k *Controller) sync(ctx context.Context, p *v1alpha1.Peering) error {
 			return err
 		}
 	}
-	if p.Spec.Borrow != nil {
+	if p.Spec.Borrow != nil && p.Spec.API != nil { // Server does not validate
 		if err := k.syncNode(ctx, p, &status); err != nil {
 			return err
 		}
