@@ -103,7 +103,7 @@ func TestOffload_NamesPendingPodsThatAreNotReplaced(t *testing.T) {
 	}
 
 	out := p.mustRun(t, "offload", "shop", "--when", "Always", "--dry-run")
-	if !strings.Contains(out, "pod/bare: it has no controller") || !strings.Contains(out, "pod/of-job: its Job") || strings.Contains(out, "pod/replica") {
+	if !strings.Contains(out, "pod/bare: it has no controller") || strings.Contains(out, "pod/of-job") || strings.Contains(out, "pod/replica") {
 		t.Errorf("got:\n%s", out)
 	}
 }
