@@ -29,7 +29,7 @@ func (h *History) checkAvailability(pod *Pod) []Violation {
 	serving := h.countServing(workload, window)
 	limit := "budget"
 	required := h.requiredByBudgets(pod, workload.Replicas, window)
-	waived := slices.ContainsFunc(h.Waivers, func(w Waiver) bool { return h.covers(w, pod) })
+	waived := slices.ContainsFunc(h.Waivers, func(w Waiver) bool { return h.covers(w, pod, pod.removedAt()) })
 
 	if serving >= required && !waived {
 		limit = "availability"

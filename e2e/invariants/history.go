@@ -150,12 +150,14 @@ func (h *History) removal(pod *Pod) (first Write, found bool) {
 }
 
 // isWaived reports whether the pod was removed under an unlimited Waiver.
-func (h *History) isWaived(pod *Pod) bool {
-	return slices.ContainsFunc(h.Waivers, func(w Waiver) bool { return !w.OnlyMaxUnavailable && h.covers(w, pod) })
+func (h *History) isWaived(pod *Pod) bool { return h.isWaivedAt(pod, pod.removedAt()) }
+
+func (h *History) isWaivedAt(pod *Pod, at time.Time) bool {
+	return slices.ContainsFunc(h.Waivers, func(w Waiver) bool { return !w.OnlyMaxUnavailable && h.covers(w, pod, at) })
 }
 
-func (h *History) covers(w Waiver, pod *Pod) bool {
-	if w.Namespace != pod.Namespace || !w.contains(pod.removedAt()) {
+func (h *History) covers(w Waiver, pod *Pod, at time.Time) bool {
+	if w.Namespace != pod.Namespace || !w.contains(at) {
 		return false
 	}
 	return slices.ContainsFunc(h.TwinsOf(pod), func(twin *Pod) bool { return twin.Cluster == w.Peer })

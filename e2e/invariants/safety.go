@@ -65,9 +65,10 @@ func (h *History) runs(pod *Pod) []run {
 	return runs
 }
 
-// checkRunsOnce requires that no pod of the same name starts while a StatefulSet's pod runs.
+// checkRunsOnce requires that no pod of the same name starts while a StatefulSet's pod runs. A Waiver must cover
+// the moment at which the name becomes free, however long the pod was terminating before.
 func (h *History) checkRunsOnce(pod *Pod) []Violation {
-	if controllerKind(pod.Pod) != "StatefulSet" || h.isWaived(pod) {
+	if controllerKind(pod.Pod) != "StatefulSet" || h.isWaivedAt(pod, pod.goneAt()) {
 		return nil
 	}
 
