@@ -106,7 +106,7 @@ func WhyNotReplaceable(pod *corev1.Pod) string {
 }
 
 // WhyNotOffloadedLater is WhyNotReplaceable for a pod that was Pending before its policy. Its replacement could bind a PVC
-// in a peer for good, or wait there for one that cannot leave home, so that choice is left to the user.
+// in a peer permanently, or wait there for one that cannot leave home, so that choice is left to the user.
 func WhyNotOffloadedLater(pod *corev1.Pod) string {
 	if why := WhyNotReplaceable(pod); why != "" || !HasPVC(pod) {
 		return why

@@ -212,7 +212,7 @@ func (c *Controller) answer(ctx context.Context, t *v1alpha1.VolumeTransfer, que
 	}
 }
 
-// listTwinPods returns the pods in a peer that mount the source or the target, whoever created them.
+// listTwinPods returns the pods in a peer that mount the source or the target, regardless of their owner.
 func (c *Controller) listTwinPods(ctx context.Context, peer string, t *v1alpha1.VolumeTransfer) ([]*corev1.Pod, error) {
 	remote, tenant, err := c.cfg.Tenant(peer, t.Spec.Namespace)
 	if err != nil {
